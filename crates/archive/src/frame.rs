@@ -19,10 +19,10 @@ fn hash(path: &str, rest: &[u8]) -> blake3::Hash {
 }
 
 /// Compresses and hashes the encoded object that will be stored at `path`.
-pub fn seal(path: &str, edition: u32, body: &[u8]) -> Bytes {
+pub fn seal(path: &str, cluster_version: u32, body: &[u8]) -> Bytes {
     let mut bytes = vec![0; HASH_BYTES];
     bytes.put_u32(FORMAT);
-    bytes.put_u32(edition);
+    bytes.put_u32(cluster_version);
     bytes.put_u32(u32::try_from(body.len()).unwrap_or(u32::MAX));
     bytes.extend_from_slice(&lz4_flex::block::compress(body));
     let hash = hash(path, &bytes[HASH_BYTES..]);

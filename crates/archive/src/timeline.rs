@@ -15,7 +15,7 @@ use crate::partition_log::{PartitionLog, Position, is_within};
 use crate::{Archive, Error, mutants, show_time};
 
 /// Partitions whose objects are listed concurrently.
-const LISTED_AT_ONCE: usize = 16;
+const CONCURRENT_LISTINGS: usize = 16;
 
 /// A state of the whole hub in which every received message was sent and every acknowledged one was received.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Timeline {
     /// Lists the archive. [Pin](crate::retention::pin) it first if a cut is to be staged.
     pub async fn load(archive: &Archive) -> Result<Self, Error> {
         let (mut logs, partitions) = (Vec::new(), Vec::from_iter(0..archive.partitions));
-        for some in partitions.chunks(LISTED_AT_ONCE) {
+        for some in partitions.chunks(CONCURRENT_LISTINGS) {
             let loading: Vec<_> =
                 some.iter().map(|partition| PartitionLog::load(archive, *partition)).collect();
             logs.extend(try_join_all(loading).await?);

@@ -97,12 +97,12 @@ mod tests {
 
     #[test]
     fn commands_go_to_an_open_address_and_to_a_guarded_one_only_with_tls() {
-        let [asks, open] = ["127.0.0.1:4443", "127.0.0.1:4002"].map(|text| text.parse().unwrap());
+        let [secured, open] = ["127.0.0.1:4443", "127.0.0.1:4002"].map(|text| text.parse().unwrap());
         let url = |http: Vec<SocketAddr>| {
-            Endpoints { schema: 1, pid: 7, grpc: vec![], http, guarded: vec![asks], peers: None }.url()
+            Endpoints { schema: 1, pid: 7, grpc: vec![], http, guarded: vec![secured], peers: None }.url()
         };
-        assert_eq!(url(vec![asks, open]).as_deref(), Some("http://127.0.0.1:4002"));
-        assert_eq!(url(vec![asks]).as_deref(), Some("https://127.0.0.1:4443"));
+        assert_eq!(url(vec![secured, open]).as_deref(), Some("http://127.0.0.1:4002"));
+        assert_eq!(url(vec![secured]).as_deref(), Some("https://127.0.0.1:4443"));
         assert_eq!(url(vec![]), None);
     }
 

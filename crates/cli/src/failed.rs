@@ -71,7 +71,7 @@ impl Failed {
     }
 
     /// An error from a server, whose code this build may not know.
-    pub fn told(exit: Exit, code: &str, happened: &str, next: &str) -> Self {
+    pub fn from_server(exit: Exit, code: &str, happened: &str, next: &str) -> Self {
         let not_happened = match exit {
             Exit::OutcomeUnknown => "the change may or may not have been applied",
             Exit::Done
@@ -95,7 +95,7 @@ impl Failed {
 
     /// Stops a command at its first write under `--explain`, with exit code 0.
     pub fn explained() -> Self {
-        Self::told(Exit::Done, "", "", "")
+        Self::from_server(Exit::Done, "", "", "")
     }
 
     /// An invalid argument.
@@ -125,8 +125,8 @@ impl Failed {
     /// Records that a batch of `all` items failed at `id`, after `done` had succeeded.
     pub fn after(self, done: usize, all: usize, id: &str) -> Self {
         let (of_it, left) = (&self.not_happened, all - done - 1);
-        let told = format!("{done} of {all} succeeded; for {id:?}, {of_it}; {left} not attempted");
-        self.after_change(told)
+        let message = format!("{done} of {all} succeeded; for {id:?}, {of_it}; {left} not attempted");
+        self.after_change(message)
     }
 
     pub fn next(mut self, text: impl Into<String>) -> Self {

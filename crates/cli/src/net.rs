@@ -17,13 +17,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// How long a client stays connected to an unreachable host, as with a load balancer's health check.
-const UNHEARD_MAX: Duration = Duration::from_secs(1);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Connect timeout on a cut link.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// Bytes per read from a connection.
 const CHUNK_BYTES: usize = 32 << 10;
 /// Chunks in flight in one direction of a connection.
-const ON_THE_WAY_MAX: usize = 128;
+const IN_FLIGHT_MAX: usize = 128;
 /// The head of a request to a proxy is two lines.
 const HEAD_BYTES_MAX: usize = 1 << 10;
 
@@ -49,13 +49,13 @@ struct Link {
 }
 
 impl Link {
-    /// Returns once the link has been cut for [`UNHEARD_MAX`].
+    /// Returns once the link has been cut for [`UNREACHABLE_TIMEOUT`].
     async fn lost(&self) {
         let mut is_cut = self.is_cut.subscribe();
         loop {
             // Cannot fail, because `self` owns the sender.
             drop(is_cut.wait_for(|is_cut| *is_cut).await);
-            if timeout(UNHEARD_MAX, is_cut.wait_for(|is_cut| !is_cut)).await.is_err() {
+            if timeout(UNREACHABLE_TIMEOUT, is_cut.wait_for(|is_cut| !is_cut)).await.is_err() {
                 return;
             }
         }
@@ -114,7 +114,7 @@ impl Net {
     }
 
     /// Forwards clients from `listener` to `port` on the first live host in `hosts`.
-    pub fn door(self: &Arc<Self>, listener: TcpListener, port: u16, hosts: Vec<usize>) {
+    pub fn load_balance(self: &Arc<Self>, listener: TcpListener, port: u16, hosts: Vec<usize>) {
         let net = Arc::clone(self);
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
@@ -129,7 +129,7 @@ impl Net {
                             tokio::select! {
                                 biased;
                                 () = link.lost() => {}
-                                () = carry(near, far, (link, link)) => {}
+                                () = forward_connection(near, far, (link, link)) => {}
                             }
                             return;
                         }
@@ -170,7 +170,7 @@ impl Net {
         match TcpStream::connect(address).await {
             Ok(far) => {
                 if near.write_all(b"HTTP/1.1 200 Connected\r\n\r\n").await.is_ok() {
-                    carry(near, far, links).await;
+                    forward_connection(near, far, links).await;
                 }
             }
             Err(_) => drop(near.write_all(refused).await),
@@ -187,7 +187,7 @@ async fn read_head(stream: &mut TcpStream) -> io::Result<String> {
 }
 
 /// Copies bytes in both directions until both are closed.
-async fn carry(near: TcpStream, far: TcpStream, (there, back): (&Link, &Link)) {
+async fn forward_connection(near: TcpStream, far: TcpStream, (there, back): (&Link, &Link)) {
     // Do not delay small messages. A failure here only adds latency.
     let _unset = (near.set_nodelay(true), far.set_nodelay(true));
     let (near_reads, near_writes) = near.into_split();
@@ -196,7 +196,7 @@ async fn carry(near: TcpStream, far: TcpStream, (there, back): (&Link, &Link)) {
 }
 
 async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: &Link) {
-    let (sends, mut on_the_way) = mpsc::channel::<(Instant, Vec<u8>)>(ON_THE_WAY_MAX);
+    let (sends, mut in_flight) = mpsc::channel::<(Instant, Vec<u8>)>(IN_FLIGHT_MAX);
     let reading = async move {
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
@@ -213,7 +213,7 @@ async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: &Link) {
         }
     };
     let writing = async move {
-        while let Some((arrives, bytes)) = on_the_way.recv().await {
+        while let Some((arrives, bytes)) = in_flight.recv().await {
             if !link.delay.is_zero() {
                 sleep_until(arrives).await;
             }

@@ -33,15 +33,12 @@ mod tests {
     #[test]
     fn disconnected_or_older_node_blocks_the_raise() {
         let known = |reported: &[(u64, u32)]| {
-            let reported = reported.iter().map(|(node, edition)| (NodeId(*node), *edition)).collect();
+            let reported =
+                reported.iter().map(|(node, cluster_version)| (NodeId(*node), *cluster_version)).collect();
             known_by_all([1, 2, 3].map(NodeId).into_iter(), NodeId(1), &reported)
         };
         assert_eq!(known(&[(2, EDITION), (3, EDITION)]), EDITION);
-        assert_eq!(
-            known(&[(2, EDITION), (3, EDITION + 1)]),
-            EDITION,
-            "what this one does not know is no use"
-        );
+        assert_eq!(known(&[(2, EDITION), (3, EDITION + 1)]), EDITION, "an unsupported version is ignored");
         assert_eq!(known(&[(2, EDITION), (3, 1)]), 1);
         assert_eq!(known(&[(2, EDITION)]), 0);
     }

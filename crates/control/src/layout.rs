@@ -42,7 +42,7 @@ impl Default for ReplicasWanted {
 }
 
 impl ReplicasWanted {
-    fn wish(&self) -> Requirements<'_> {
+    fn requirements(&self) -> Requirements<'_> {
         let policy = self.policy.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
         let count = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let target = count(self.target.unwrap_or(catalog::REPLICAS_TARGET));
@@ -140,15 +140,15 @@ impl Layout {
     ) -> Result<Vec<Placed>, NotPlaced> {
         let unreserved = |node: &NodeView| NodeView { capacity: node.unreserved_capacity(), ..node.clone() };
         let nodes: Vec<NodeView> = self.nodes.iter().map(unreserved).collect();
-        let (nodes, wish) = (&nodes, wanted.wish());
-        if nodes.len() <= 1 && (wish.survive == Survive::Host || wish.one_domain_is_fine) {
+        let (nodes, requirements) = (&nodes, wanted.requirements());
+        if nodes.len() <= 1 && (requirements.survive == Survive::Host || requirements.one_domain_is_fine) {
             let other = nodes.iter().filter(|only| only.id != NodeId(1));
             return Ok(other
                 .flat_map(|only| (0..partitions).map(|_| Placed { nodes: vec![only.id.0] }))
                 .collect());
         }
         if nodes.is_empty() {
-            let (level, like) = (Level::of(wish.survive), "this node".to_owned());
+            let (level, like) = (Level::of(requirements.survive), "this node".to_owned());
             return Err(NotPlaced::OneDomain {
                 level,
                 domain: String::new(),
@@ -157,7 +157,9 @@ impl Layout {
                 passed: Vec::new(),
             });
         }
-        if let Some((level, domain)) = placement::only_named(nodes).filter(|_| !wish.one_domain_is_fine) {
+        if let Some((level, domain)) =
+            placement::only_named(nodes).filter(|_| !requirements.one_domain_is_fine)
+        {
             let like = nodes.first().map(|node| node.name.clone()).unwrap_or_default();
             let (domain, of) = (domain.to_owned(), nodes.len());
             return Err(NotPlaced::OneDomain { level, domain, like, of, passed: Vec::new() });
@@ -166,14 +168,14 @@ impl Layout {
         for node in self.planned.iter().flat_map(|planned| &planned.nodes) {
             *loads.entry(NodeId(*node)).or_default() += 1;
         }
-        let only = placement::place_beside_catalog(nodes, &self.placements, wish);
+        let only = placement::place_beside_catalog(nodes, &self.placements, requirements);
         let is_able = |node: NodeId| self.absent.bars(node).is_none();
         let able: Vec<NodeView> = nodes.iter().filter(|node| is_able(node.id)).cloned().collect();
         // Only a leader can change membership, so a group created without a quorum never gains one.
         let has_majority = |on: &[NodeId]| on.iter().filter(|node| is_able(**node)).count() > on.len() / 2;
         for _ in 0..partitions {
-            let of_all = placement::place(nodes, &loads, wish, &[])?.nodes;
-            let chosen = match placement::place(&able, &loads, wish, &[]) {
+            let of_all = placement::place(nodes, &loads, requirements, &[])?.nodes;
+            let chosen = match placement::place(&able, &loads, requirements, &[]) {
                 Ok(of_able) => of_able.nodes,
                 Err(_) if has_majority(only.as_ref().map_or(&of_all[..], std::slice::from_ref)) => of_all,
                 Err(why) => return Err(self.with_the_absent(why)),
@@ -253,7 +255,7 @@ pub(crate) mod tests {
         assert_eq!(placed(5, &[1, 2], None), Some(vec![3, 4, 5]));
         assert_eq!(placed(3, &[1], None), Some(vec![2, 3]));
         assert_eq!(placed(3, &[1], Some(3)), Some(vec![1, 2, 3]));
-        assert_eq!(placed(3, &[1, 2], None), None, "nobody could lead it");
+        assert_eq!(placed(3, &[1, 2], None), None, "no replica could lead it");
     }
 
     #[test]
@@ -273,8 +275,8 @@ pub(crate) mod tests {
         let layout = Layout { nodes: [3, 6, 9].map(node).into(), ..Layout::default() };
         let refused = layout.first_placements(1, &ReplicasWanted::default()).unwrap_err().to_string();
         assert!(refused.starts_with("3 of 3 nodes are in one zone, /eu/0,"), "{refused}");
-        let said = ReplicasWanted { one_domain_is_fine: true, ..ReplicasWanted::default() };
-        assert_eq!(layout.first_placements(1, &said).unwrap()[0].nodes, [3, 6, 9]);
+        let explicit = ReplicasWanted { one_domain_is_fine: true, ..ReplicasWanted::default() };
+        assert_eq!(layout.first_placements(1, &explicit).unwrap()[0].nodes, [3, 6, 9]);
     }
 
     #[test]
@@ -289,9 +291,10 @@ pub(crate) mod tests {
             left: Vec::new(),
             founded: None,
         };
-        let (said, mut layout) = ([(0, 0), (3, 0), (3, 1), (1, 0), (2, 0)].map(placement), Layout::default());
-        layout.add_placements(said.to_vec());
-        for one in &said {
+        let (placements, mut layout) =
+            ([(0, 0), (3, 0), (3, 1), (1, 0), (2, 0)].map(placement), Layout::default());
+        layout.add_placements(placements.to_vec());
+        for one in &placements {
             assert_eq!(layout.placement(one.hub, one.partition), Some(one));
         }
         assert_eq!(layout.placement(HubId(1), PartitionId(1)), None);

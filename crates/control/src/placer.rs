@@ -151,8 +151,8 @@ pub(crate) fn returns_to_old_leader(layout: &Layout, step: &Move, leader: Option
 pub(crate) fn shrinks_below_quorum(layout: &Layout, step: &Move, progress: &ReplicationProgress) -> bool {
     let placed = layout.placement(step.hub, step.partition).into_iter().flat_map(|it| &it.replicas);
     let kept = placed.filter(|it| step.nodes.contains(&it.node));
-    let heard = kept.clone().filter(|it| !progress.unheard.contains(&it.replica));
-    kept.count() == step.nodes.len() && heard.count() * 2 <= step.nodes.len()
+    let reachable = kept.clone().filter(|it| !progress.unresponsive.contains(&it.replica));
+    kept.count() == step.nodes.len() && reachable.count() * 2 <= step.nodes.len()
 }
 
 /// Whether a node has been unresponsive for too long, or is unresponsive and draining. While half of the nodes are
@@ -192,7 +192,7 @@ pub fn move_command(step: &Move) -> PlaceReplicas {
 mod tests {
     use std::time::Duration;
 
-    use engine::catalog::placement::{Absence, Absent, Why};
+    use engine::catalog::placement::{Absence, Absent, MoveCause};
     use engine::catalog::{NodeView, PlacementView, ReplicaView};
 
     use super::*;
@@ -268,7 +268,8 @@ mod tests {
     fn sole_replica_is_not_moved_back_to_where_its_predecessor_leads() {
         let (layout, _) = group(&[3], &[], &[]);
         let (hub, partition) = GROUP;
-        let to = |node| Move { hub, partition, version: 1, nodes: vec![NodeId(node)], why: Why::Leaves };
+        let to =
+            |node| Move { hub, partition, version: 1, nodes: vec![NodeId(node)], why: MoveCause::Leaves };
         let is_kept_back = |node, leader| returns_to_old_leader(&layout, &to(node), Some(NodeId(leader)));
         assert!(is_kept_back(3, 3) && !is_kept_back(5, 3));
         assert!(!is_kept_back(1, 1), "that replica stays what it is");
@@ -277,10 +278,10 @@ mod tests {
     #[test]
     fn a_group_does_not_shrink_to_a_replica_that_has_halted() {
         let ((layout, _), (hub, partition)) = (group(&[1, 2, 4], &[], &[]), GROUP);
-        let progress = ReplicationProgress { unheard: [1].into(), ..ReplicationProgress::default() };
+        let progress = ReplicationProgress { unresponsive: [1].into(), ..ReplicationProgress::default() };
         let waits = |nodes: &[u64]| {
             let nodes = nodes.iter().copied().map(NodeId).collect();
-            let step = Move { hub, partition, version: 1, nodes, why: Why::TooMany };
+            let step = Move { hub, partition, version: 1, nodes, why: MoveCause::TooMany };
             shrinks_below_quorum(&layout, &step, &progress)
         };
         assert!(waits(&[1]) && waits(&[1, 2]));
@@ -290,9 +291,9 @@ mod tests {
     #[test]
     fn group_is_settled_once_it_has_its_members_or_one_is_lost() {
         assert!(settles(&[1, 2, 4], &[], &[]));
-        assert!(!settles(&[1, 2, 3], &[4], &[]), "the fourth is on its way");
-        assert!(!settles(&[1, 2, 3, 4], &[], &[]), "the third is to go");
-        assert!(settles(&[1, 2, 3], &[4], &[4]), "the fourth was lost on its way");
+        assert!(!settles(&[1, 2, 3], &[4], &[]), "the fourth is joining");
+        assert!(!settles(&[1, 2, 3, 4], &[], &[]), "the third is being removed");
+        assert!(settles(&[1, 2, 3], &[4], &[4]), "the fourth was lost while joining");
         assert!(settles(&[1], &[2, 4], &[4]), "the second came with it, and waits for it");
     }
 }

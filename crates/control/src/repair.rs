@@ -30,7 +30,7 @@ const RELOCATION_SINCE: u32 = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaFault {
     /// The scrubber has found corruption that no request has hit.
-    Rot,
+    Corruption,
     /// It runs but is known to be corrupt: reading a snapshot failed, or it was evicted after a scrub.
     Damaged,
     /// It has halted because of corruption.
@@ -108,7 +108,7 @@ fn is_due(layout: &Layout, key: GroupKey, fault: ReplicaFault) -> bool {
         is_spare(placement, &layout.absent, key.replica)
             && !is_short(layout.cluster(&BTreeSet::new()), placement)
     };
-    fault != ReplicaFault::Rot || layout.placement(hub, partition).is_some_and(spares)
+    fault != ReplicaFault::Corruption || layout.placement(hub, partition).is_some_and(spares)
 }
 
 /// The next stage of a repair. The reconciler removes an evicted replica that is open. A replica that failed to
@@ -122,8 +122,11 @@ fn next_step(
 ) -> Option<Vec<Action>> {
     let place @ (hub, partition) = place_of(key);
     match (fault, is_placed(layout, place, key.replica)) {
-        (ReplicaFault::Rot | ReplicaFault::Damaged, true) if is_needed(progress, key.replica) => None,
-        (ReplicaFault::Rot | ReplicaFault::Damaged | ReplicaFault::Halted | ReplicaFault::Unopened, true) => {
+        (ReplicaFault::Corruption | ReplicaFault::Damaged, true) if is_needed(progress, key.replica) => None,
+        (
+            ReplicaFault::Corruption | ReplicaFault::Damaged | ReplicaFault::Halted | ReplicaFault::Unopened,
+            true,
+        ) => {
             // A lost volatile replica holds nothing, and as a learner it would block its group's growth forever.
             let is_empty =
                 fault == ReplicaFault::Unopened && layout.hubs.iter().any(|it| it.id == hub && it.volatile);
@@ -135,7 +138,7 @@ fn next_step(
         (ReplicaFault::Unopened | ReplicaFault::Failed, false) => {
             has_left(members, key.replica).then(|| vec![Action::Quarantine(key)])
         }
-        (ReplicaFault::Rot | ReplicaFault::Damaged | ReplicaFault::Halted, false)
+        (ReplicaFault::Corruption | ReplicaFault::Damaged | ReplicaFault::Halted, false)
         | (ReplicaFault::Failed, true) => None,
     }
 }
@@ -143,7 +146,7 @@ fn next_step(
 /// Whether a working replica must stay because another is unresponsive. The other could not be evicted afterwards,
 /// and the group would have no quorum.
 fn is_needed(progress: &ReplicationProgress, replica: u64) -> bool {
-    progress.unheard.iter().any(|other| *other != replica)
+    progress.unresponsive.iter().any(|other| *other != replica)
         && !mutants::active("given-up-beside-a-halted-replica")
 }
 
@@ -211,7 +214,10 @@ mod tests {
         assert!(!first_is_spare(&[1], &[], &[]) && !first_is_spare(&[1, 2], &[], &[]));
         assert!(!first_is_spare(&[1, 2, 3], &[3], &[]), "the second would be alone");
         assert!(!first_is_spare(&[1, 2, 3], &[], &[3]), "only the second could write");
-        assert!(!first_is_spare(&[1, WITNESSES_FROM, WITNESSES_FROM + 1], &[], &[]), "nobody else has rows");
+        assert!(
+            !first_is_spare(&[1, WITNESSES_FROM, WITNESSES_FROM + 1], &[], &[]),
+            "no other replica has rows"
+        );
     }
 
     #[test]
@@ -219,14 +225,19 @@ mod tests {
         let layout = Layout { placements: vec![placed(&[1, 2, 3])], ..Layout::default() };
         let key = GroupKey { partition: 1 << 32, lineage: 1, replica: 1 };
         let members = Membership::of_voters([1, 2, 3].map(ReplicaId));
-        let goes = |fault, unheard: u64| {
+        let goes = |fault, unreachable: u64| {
             let progress =
-                ReplicationProgress { unheard: [unheard].into(), ..ReplicationProgress::default() };
+                ReplicationProgress { unresponsive: [unreachable].into(), ..ReplicationProgress::default() };
             next_step(&layout, key, fault, &members, &progress).is_some()
         };
-        assert!(!goes(ReplicaFault::Rot, 2) && !goes(ReplicaFault::Damaged, 2), "the second may have halted");
         assert!(
-            goes(ReplicaFault::Rot, 1) && goes(ReplicaFault::Halted, 2) && goes(ReplicaFault::Unopened, 2)
+            !goes(ReplicaFault::Corruption, 2) && !goes(ReplicaFault::Damaged, 2),
+            "the second may have halted"
+        );
+        assert!(
+            goes(ReplicaFault::Corruption, 1)
+                && goes(ReplicaFault::Halted, 2)
+                && goes(ReplicaFault::Unopened, 2)
         );
     }
 }

@@ -87,7 +87,7 @@ pub struct ReplicationProgress {
     /// Each member's lag, in entries.
     pub lags: BTreeMap<u64, u64>,
     /// Members that have not responded recently. A healthy member can appear here briefly.
-    pub unheard: BTreeSet<u64>,
+    pub unresponsive: BTreeSet<u64>,
     /// The leader's commit position and timeline. Older nodes omit it, and the default never indicates a fork.
     pub position: storage::Applied,
 }

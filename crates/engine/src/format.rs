@@ -41,7 +41,7 @@ use crate::rows::{Key, Row, Value, decode};
 
 /// Whether this is a partition's meta row, which holds the state digest and is not part of it.
 pub(crate) fn holds_digest(key: &Key) -> bool {
-    key.room() == keys::META
+    key.table() == keys::META
 }
 
 /// The state digest in an encoded meta row.
@@ -59,7 +59,7 @@ pub(crate) fn with_digest(meta: &Bytes, digest: u64) -> Bytes {
 /// [`check`] for a row loaded by key. An instance row stays decoded, because it is about to be read, usually several
 /// times.
 pub(crate) fn checked(key: &Key, value: Bytes) -> Result<Value, String> {
-    match key.room() {
+    match key.table() {
         keys::INSTANCE => instance(&value).map(|row| Value::read_as(value, row)),
         _ => check(key, &value).map(|()| value.into()),
     }
@@ -67,7 +67,7 @@ pub(crate) fn checked(key: &Key, value: Bytes) -> Result<Value, String> {
 
 /// Returns an error message if `value` is not a valid row of `key`'s table.
 pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
-    match key.room() {
+    match key.table() {
         keys::META => is::<MetaRow>(value),
         keys::INSTANCE => instance(value).map(drop),
         keys::VALUE | keys::ACTIVITY_INPUT => is::<ValueRow>(value),
@@ -188,7 +188,7 @@ mod tests {
             let (key, value) = line.split_once(' ').unwrap();
             let (key, value) = (Key::from_bytes(unhex(key)), unhex(value));
             check(&key, &value).unwrap();
-            let again = match key.room() {
+            let again = match key.table() {
                 keys::META => rewrite::<MetaRow>(&value),
                 keys::INSTANCE => rewrite::<InstanceRow>(&value),
                 keys::VALUE | keys::ACTIVITY_INPUT => rewrite::<ValueRow>(&value),

@@ -56,9 +56,9 @@ impl InstanceId {
         Self::parse(text)
     }
 
-    /// Parses an id with the limit that applies in `edition`.
-    pub fn parse_in(edition: u32, text: &str) -> Result<Self, InvalidId> {
-        if edition >= limits::DERIVED_IDS_SINCE { Self::parse(text) } else { Self::parse_root(text) }
+    /// Parses an id with the limit that applies in `cluster_version`.
+    pub fn parse_in(cluster_version: u32, text: &str) -> Result<Self, InvalidId> {
+        if cluster_version >= limits::DERIVED_IDS_SINCE { Self::parse(text) } else { Self::parse_root(text) }
     }
 
     /// Parses an id to look up. Code that can create an instance uses [`Self::parse_in`].
@@ -136,15 +136,16 @@ impl EntityId {
         Self::parse_in(limits::DERIVED_IDS_SINCE, text)
     }
 
-    /// Parses an id with the limit that applies in `edition`.
-    pub fn parse_in(edition: u32, text: &str) -> Result<Self, InvalidId> {
+    /// Parses an id with the limit that applies in `cluster_version`.
+    pub fn parse_in(cluster_version: u32, text: &str) -> Result<Self, InvalidId> {
         let parts = text.strip_prefix('@').and_then(|rest| rest.split_once('@'));
         let (name, key) = parts.filter(|(name, _)| !name.is_empty()).ok_or(InvalidId::NoEntity)?;
         // Folding of other letters depends on a table that changes; replicas must agree forever.
         if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            return InstanceId::parse_in(edition, &format!("@{}@{key}", name.to_ascii_lowercase())).map(Self);
+            return InstanceId::parse_in(cluster_version, &format!("@{}@{key}", name.to_ascii_lowercase()))
+                .map(Self);
         }
-        InstanceId::parse_in(edition, text).map(Self)
+        InstanceId::parse_in(cluster_version, text).map(Self)
     }
 
     /// Takes an id that was parsed before it was stored or logged.

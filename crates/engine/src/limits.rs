@@ -36,9 +36,9 @@ pub const WORK_ITEM_BYTES_MAX: usize = 4 << 20;
 pub const REWIND_BYTES_MAX: u64 = 16 << 20;
 /// Actions in one turn: a fan-out of 100,000 and room to spare.
 pub const TURN_ACTIONS_MAX: usize = 120_000;
-/// The limit on a turn's actions that applies to entries of `edition`.
-pub(crate) const fn turn_actions_max(edition: u32) -> usize {
-    if edition >= 5 { TURN_ACTIONS_MAX } else { 20_000 }
+/// The limit on a turn's actions that applies to entries of `cluster_version`.
+pub(crate) const fn turn_actions_max(cluster_version: u32) -> usize {
+    if cluster_version >= 5 { TURN_ACTIONS_MAX } else { 20_000 }
 }
 /// Actions in one entity batch.
 pub const BATCH_ACTIONS_MAX: usize = 20_000;

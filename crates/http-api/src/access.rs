@@ -266,8 +266,8 @@ mod tests {
 
     #[test]
     fn credential_limit_error_explains_how_to_free_a_slot() {
-        let told = |count| refused(Refusal::Invalid, "ann", count).detail().to_owned();
-        assert!(told(1_000).starts_with("the limit of 1000 credentials is reached; find expired"));
-        assert_eq!(told(999), "credential \"ann\" is invalid");
+        let describe = |count| refused(Refusal::Invalid, "ann", count).detail().to_owned();
+        assert!(describe(1_000).starts_with("the limit of 1000 credentials is reached; find expired"));
+        assert_eq!(describe(999), "credential \"ann\" is invalid");
     }
 }

@@ -65,7 +65,7 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
         placement: placement::from_policy(&view.placement),
         created_at: Some(time(view.created)),
         deleted_at: view.deleted.map(time),
-        kept_until: view.kept_until().map(time),
+        kept_until: view.retained_until().map(time),
         freezes: Vec::new(),
         backup: view.backup.is_enabled().then(|| view.backup.url.clone()),
         owner: None,
@@ -81,9 +81,9 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
 /// The active, standby and recently rejected workers of a hub.
 pub(super) fn workers(report: WorkReport, lease: &Lease) -> Vec<HubWorkers> {
     let owner = Whose::from(lease.party());
-    let is_everybodys = lease.is_every_sites();
+    let is_shared = lease.is_every_sites();
     let connected = report.workers.into_iter().map(|((site, app), connected)| {
-        let state = if is_everybodys || owner.includes(&site, &app) {
+        let state = if is_shared || owner.includes(&site, &app) {
             WorkerState::Works
         } else if lease.runs_activities(&site, &app) {
             WorkerState::RunsActivities
@@ -113,9 +113,9 @@ pub(super) fn owner(lease: &Lease) -> HubOwner {
     }
 }
 
-/// Converts an instance. `standings` is the dispatch status of its work items.
-pub(super) fn instance(view: InstanceView, partitions: u32, standings: &[ItemStatus]) -> Instance {
-    let waiting_for = waiting_for(&view, standings);
+/// Converts an instance. `statuses` is the dispatch status of its work items.
+pub(super) fn instance(view: InstanceView, partitions: u32, statuses: &[ItemStatus]) -> Instance {
+    let waiting_for = waiting_for(&view, statuses);
     let partition = view.instance.partition(partitions).0;
     let json = |text: Option<String>| text.map(|text| stored_json(&text));
     Instance {
@@ -208,7 +208,7 @@ pub(super) fn event(number: u64, event: Event) -> HistoryEvent {
         ..HistoryEvent::default()
     };
     match event.kind {
-        Some(kind) => told(kind, blank),
+        Some(kind) => exposed_event(kind, blank),
         None => blank("Unknown"),
     }
 }
@@ -241,7 +241,7 @@ fn started(blank: HistoryEvent, event: engine::event::ExecutionStarted) -> Histo
 }
 
 /// Selects the fields to expose for each event type.
-fn told(kind: EventKind, blank: impl Fn(&'static str) -> HistoryEvent) -> HistoryEvent {
+fn exposed_event(kind: EventKind, blank: impl Fn(&'static str) -> HistoryEvent) -> HistoryEvent {
     match kind {
         EventKind::ExecutionStarted(it) => started(blank("ExecutionStarted"), it),
         EventKind::ExecutionCompleted(it) => HistoryEvent {

@@ -39,7 +39,7 @@ async fn decide(
     app.allow(Action::Recover, Resource::Node)?;
     let node = app.node()?;
     let job = Box::pin(recovery::decide(node, id, request, app.caller()?.name())).await?;
-    Ok(JsonBody(recovery::receipt(&job, &node.layout_heard_last())))
+    Ok(JsonBody(recovery::receipt(&job, &node.last_known_layout())))
 }
 
 /// Lists the parent, child, lock and call relations that data loss has broken.

@@ -163,13 +163,13 @@ pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> R
     if request.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
         return Err(Problem::new(&codes::CONTENT_TYPE, "compressed bodies are not supported"));
     }
-    let proof = request
+    let credentials = request
         .extensions()
         .get::<Arc<ClientConnection>>()
         .map(|it| (Arc::clone(it), request.headers().clone()));
     let read = tokio::time::timeout(BODY_WAIT, Bytes::from_request(request, state)).await;
-    if let Some((client, headers)) = proof {
-        client.look(&headers).map_err(super::permits::auth_problem)?;
+    if let Some((client, headers)) = credentials {
+        client.recheck(&headers).map_err(super::permits::auth_problem)?;
     }
     let late = || Problem::new(&codes::BODY_INVALID, "the body did not arrive within 30 seconds");
     read.map_err(|_| late())?.map_err(|rejection: BytesRejection| {
@@ -274,8 +274,8 @@ pub(super) fn parse_id(text: &str) -> Result<InstanceId, Problem> {
 /// Parses the ID of a new instance. The form `@name@key` is reserved for entities.
 pub(super) fn parse_new_id(text: &str) -> Result<InstanceId, Problem> {
     if EntityId::is_meant(text) {
-        let told = format!("{text:?} is an entity's id, not an orchestration's");
-        return Err(Problem::new(&codes::ID_INVALID, told));
+        let message = format!("{text:?} is an entity's id, not an orchestration's");
+        return Err(Problem::new(&codes::ID_INVALID, message));
     }
     parse_root_id(text)
 }

@@ -126,10 +126,10 @@ pub(super) async fn response_budget(request: Request, next: Next) -> Result<Resp
     let Some(unread) = request.extensions().get::<Arc<Unread>>().filter(|_| waits).cloned() else {
         return Ok(next.run(request).await);
     };
-    let (asked, _) = request.into_parts();
+    let (parts, _) = request.into_parts();
     let read = || async {
         let (head, body) =
-            next.clone().run(Request::from_parts(asked.clone(), Body::empty())).await.into_parts();
+            next.clone().run(Request::from_parts(parts.clone(), Body::empty())).await.into_parts();
         // The body is already fully buffered.
         to_bytes(body, usize::MAX).await.map(|body| (body, head))
     };

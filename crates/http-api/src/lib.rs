@@ -110,8 +110,8 @@ impl App {
         if self.authenticator.is_none() {
             return Ok(Principal::Local);
         }
-        let nobody = |_| Problem::new(&codes::NOT_AUTHENTICATED, AuthError::Missing.to_string());
-        CALLER.try_with(Principal::clone).map_err(nobody)
+        let unauthenticated = |_| Problem::new(&codes::NOT_AUTHENTICATED, AuthError::Missing.to_string());
+        CALLER.try_with(Principal::clone).map_err(unauthenticated)
     }
 
     /// Waits for an instance to finish. Ends early if the caller's credential expires or is revoked.
@@ -170,8 +170,8 @@ impl App {
 
     /// Records an audit event under the caller's name. Fails if the operation's policy forbids it.
     async fn note(&self, operation: AdminOp, on: &str, detail: String) -> Result<(), Problem> {
-        let noting = catalog::Command::RecordAuditEvent(audit_event(operation, on, &detail));
-        match self.api.change_access(audited(self.caller()?.name(), noting)).await? {
+        let record = catalog::Command::RecordAuditEvent(audit_event(operation, on, &detail));
+        match self.api.change_access(audited(self.caller()?.name(), record)).await? {
             catalog::Reply::Noted => Ok(()),
             catalog::Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
             _ => Err(Problem::new(&codes::OUTCOME_UNKNOWN, "the audit log did not confirm the event")),

@@ -113,6 +113,6 @@ mod tests {
         let mut permits: Vec<(String, String)> = permits.collect();
         routes.sort();
         permits.sort();
-        assert_eq!(permits, routes, "`permits` lets nobody in where it has no line");
+        assert_eq!(permits, routes, "`permits` denies routes that it does not list");
     }
 }

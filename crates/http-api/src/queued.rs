@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use engine::catalog::AdminOp;
 use http::{HeaderValue, StatusCode};
-use node::queued::{Ended, QueueRequest, Queued, Receipt, Trouble, Write, WriteStatus};
+use node::queued::{Ended, QueueError, QueueRequest, Queued, Receipt, Write, WriteStatus};
 use runtime::auth::{Action, Resource};
 use runtime::observe::{codes, rfc3339};
 
@@ -38,8 +38,8 @@ pub(super) async fn middleware(State(app): State<App>, request: Request, next: N
         return next.run(request).await;
     };
     if value != "queue" {
-        let told = "Outlast-When-Unreachable must be `queue` or omitted";
-        return Problem::new(&codes::PARAMETER_INVALID, told).into_response();
+        let message = "Outlast-When-Unreachable must be `queue` or omitted";
+        return Problem::new(&codes::PARAMETER_INVALID, message).into_response();
     }
     let queued = match app.node() {
         Ok(node) => Arc::clone(node.queued()),
@@ -47,8 +47,8 @@ pub(super) async fn middleware(State(app): State<App>, request: Request, next: N
     };
     let path = request.extensions().get::<MatchedPath>().cloned();
     let is_ours = path.is_none_or(|path| !path.as_str().starts_with(functions::BASE));
-    let wish = QueueRequest::new(queued, app.api.fresh_id());
-    match Box::pin(wish.around(next.run(request))).await {
+    let queue_request = QueueRequest::new(queued, app.api.fresh_id());
+    match Box::pin(queue_request.around(next.run(request))).await {
         Ok((response, None)) => response,
         Ok((response, Some(Receipt { number, instance }))) => {
             let body = WriteQueued { schema: SCHEMA, id: instance, queued: number };
@@ -58,17 +58,17 @@ pub(super) async fn middleware(State(app): State<App>, request: Request, next: N
             response.headers_mut().insert("outlast-queued", HeaderValue::from(number));
             response
         }
-        Err(trouble) => problem(&trouble).into_response(),
+        Err(error) => problem(&error).into_response(),
     }
 }
 
-fn problem(trouble: &Trouble) -> Problem {
-    let code = match trouble {
-        Trouble::Full { .. } => &codes::QUEUE_FULL,
-        Trouble::File(_) => &codes::QUEUE_BROKEN,
-        Trouble::Removed => &codes::PEER_REMOVED,
+fn problem(error: &QueueError) -> Problem {
+    let code = match error {
+        QueueError::Full { .. } => &codes::QUEUE_FULL,
+        QueueError::File(_) => &codes::QUEUE_BROKEN,
+        QueueError::Removed => &codes::PEER_REMOVED,
     };
-    Problem::new(code, trouble.to_string())
+    Problem::new(code, error.to_string())
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -128,7 +128,7 @@ async fn decide(
     app: &App,
     number: u64,
     (intent, outcome): (AdminOp, AdminOp),
-    how: fn(&Queued, u64) -> Result<bool, Trouble>,
+    how: fn(&Queued, u64) -> Result<bool, QueueError>,
 ) -> Result<JsonBody<QueuedWrite>, Problem> {
     let queued = app.node()?.queued();
     let missing =
@@ -140,15 +140,15 @@ async fn decide(
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let what = format!("write {number}: {verb} {instance}");
     app.note_or_log(intent, &hub, &what).await?;
-    if !how(queued, number).map_err(|trouble| problem(&trouble))? {
+    if !how(queued, number).map_err(|error| problem(&error))? {
         return Err(missing());
     }
     app.note_or_log(outcome, &hub, &what).await?;
     found().map(to_api).map(JsonBody)
 }
 
-fn to_api((number, write, standing): (u64, Write, WriteStatus)) -> QueuedWrite {
-    let state = match standing {
+fn to_api((number, write, status): (u64, Write, WriteStatus)) -> QueuedWrite {
+    let state = match status {
         WriteStatus::Waiting => "waiting",
         WriteStatus::Undecided => "undecided",
         WriteStatus::Ended(Ended::Done) => "done",
@@ -176,10 +176,10 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn unknown_header_values_and_sends_of_unqueued_writes_are_rejected() {
         let api = Api::with(&[("x", api::Status::Running)]).await;
-        for (wish, status) in [("queue", 200), ("drop", 400)] {
+        for (mode, status) in [("queue", 200), ("drop", 400)] {
             let suspend = request("POST", "/api/v1/hubs/orders/instances/x/suspend");
-            let suspend = suspend.header("outlast-when-unreachable", wish).body(Body::empty());
-            assert_eq!(api.send(suspend.expect("a request")).await.status, status, "{wish}");
+            let suspend = suspend.header("outlast-when-unreachable", mode).body(Body::empty());
+            assert_eq!(api.send(suspend.expect("a request")).await.status, status, "{mode}");
         }
         assert_eq!(api.get("/api/v1/queued").await.json()["queued"], serde_json::json!([]));
         let send = request("POST", "/api/v1/queued/1/send").body(Body::empty());

@@ -106,7 +106,7 @@ async fn show(State(app): State<App>, NumberPath(id): NumberPath) -> Result<Json
 
 async fn receipts(app: &App) -> Result<Vec<Recovery>, Problem> {
     let node = app.node()?;
-    let (jobs, layout) = (node.catalog().recoveries().await?, node.layout_heard_last());
+    let (jobs, layout) = (node.catalog().recoveries().await?, node.last_known_layout());
     Ok(jobs.iter().map(|job| recovery::receipt(job, &layout)).collect())
 }
 

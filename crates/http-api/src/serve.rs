@@ -121,7 +121,7 @@ async fn answer(
     let (head, body) = request.into_parts();
     let body = SharedBody(Arc::new(Mutex::new(Some(body))));
     let mut response = router.call(http::Request::from_parts(head, body.clone())).await?;
-    if !body.is_end_stream() && (waits_for_leave || !body.throw_away().await) {
+    if !body.is_end_stream() && (waits_for_leave || !body.discard().await) {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     Ok(response)
@@ -137,7 +137,7 @@ impl SharedBody {
     }
 
     /// Discards the rest of the body. Returns whether its end was reached.
-    async fn throw_away(self) -> bool {
+    async fn discard(self) -> bool {
         let rest = Limited::new(self, UNWANTED_BYTES_MAX).collect();
         tokio::time::timeout(UNWANTED_WAIT, rest).await.is_ok_and(|read| read.is_ok())
     }
@@ -208,7 +208,7 @@ mod tests {
         let address = listener.local_addr().expect("it is bound");
         let (stop, stopped) = oneshot::channel();
         let server = tokio::spawn(serve(listener, router, ListenerAuth::Open, async move {
-            let _told = stopped.await;
+            let _signalled = stopped.await;
         }));
         (address, stop, server)
     }
@@ -221,7 +221,7 @@ mod tests {
         let handler = move || async move {
             let (go, gone) = oneshot::channel();
             entered.send(go).await.expect("the test listens");
-            gone.await.expect("the test lets it go");
+            gone.await.expect("the test releases it");
             "done"
         };
         let (address, stop, server) = started(Router::new().route("/", axum::routing::get(handler))).await;

@@ -50,7 +50,7 @@ pub(super) fn from_hub(error: &HubError) -> Problem {
         | HubError::VolatileMemory(..) => &codes::HUB_NOT_PLACEABLE,
         HubError::Barred(refusal) => barred(*refusal),
         HubError::Unavailable(inner) => return unavailable(inner.clone()),
-        HubError::Open(..) if error.lacks_room() => &codes::DISK_FULL,
+        HubError::Open(..) if error.is_out_of_space() => &codes::DISK_FULL,
         HubError::Open(..) => &codes::PARTITION_HALTED,
     };
     Problem::new(code, error.to_string())

@@ -57,8 +57,8 @@ async fn show(State(app): State<App>, path: InstancePath) -> Result<JsonBody<Sin
     parse_root_id(path.id.as_str())?;
     let name = path.id.as_str().to_owned();
     let held = holder_of(&app, &path.hub, &path.id).await?;
-    let nobody = || Problem::new(&codes::SINGLETON_FREE, format!("singleton {name:?} is not held"));
-    held.map(|held| JsonBody(to_api(name.clone(), held))).ok_or_else(nobody)
+    let not_held = || Problem::new(&codes::SINGLETON_FREE, format!("singleton {name:?} is not held"));
+    held.map(|held| JsonBody(to_api(name.clone(), held))).ok_or_else(not_held)
 }
 
 /// Acquires or renews a singleton.

@@ -129,7 +129,7 @@ impl planner::PlanContext for App {
     }
 
     async fn lease_status(&self, hub: String) -> Result<LeaseStatus, Problem> {
-        self.api.sight_of_lease(hub).await
+        self.api.read_lease_status(hub).await
     }
 
     async fn new_hub(&self, new: NewHub, layout: Layout) -> Result<CreateHub, Problem> {

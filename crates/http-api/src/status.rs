@@ -10,9 +10,9 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use operations::admin::diagnosis::findings;
 use operations::admin::locks;
 use operations::admin::warnings::{
-    catalog_unavailable, clock_wrong, degraded, ending, in_doubt, not_serving, of_locks, of_others,
-    of_ownership, of_queue, of_refused, of_work, one_domain, removed, silent, slow, stuck, stuck_entities,
-    unknown_hubs, warning, without_backup,
+    catalog_unavailable, clock_wrong, degraded, ending, not_serving, of_locks, of_others, of_ownership,
+    of_queue, of_refused, of_work, one_domain, recovering_warning, removed, silent, slow, stuck,
+    stuck_entities, unknown_hubs, warning, without_backup,
 };
 use partition::messages::Unavailable;
 use peers::fail_fast;
@@ -52,7 +52,7 @@ impl NodeApi {
         warnings.extend(oidc_failure.map(|why| {
             warning(&codes::OIDC_UNAVAILABLE, format!("cannot fetch the OIDC provider's keys: {why}"))
         }));
-        warnings.extend(in_doubt(node));
+        warnings.extend(recovering_warning(node));
         warnings.extend(clock_wrong(node));
         warnings.extend(of_queue(node.queued()));
         let nodes = node.catalog().cached();
@@ -87,7 +87,7 @@ impl NodeApi {
     /// Adds counts and then lock checks to a hub, as far as the timeout allows.
     async fn hub_soon(&self, view: &HubView, leases: &[Lease]) -> api::Hub {
         let mut shown = convert::hub(view, None);
-        let looking = Box::pin(async {
+        let read = Box::pin(async {
             shown = self.with_counts(view, leases).await;
             let open = self.node.get().and_then(|node| node.open_hub_of(view.id));
             if shown.locks == LockSummary::Held
@@ -97,7 +97,7 @@ impl NodeApi {
                 shown.locks = judged;
             }
         });
-        let _late = tokio::time::timeout(SOON, looking).await;
+        let _late = tokio::time::timeout(SOON, read).await;
         shown
     }
 
@@ -116,7 +116,7 @@ impl NodeApi {
         let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
         let ending = health::ending(&self.metrics, self.platform.clock.wall());
         let mut standing = health::standing(&self.config, &self.metrics);
-        standing.extend(self.node.get().and_then(|node| node.lack_of_room()));
+        standing.extend(self.node.get().and_then(|node| node.shortage_condition()));
         standing.extend(self.node.get().into_iter().flat_map(|node| node.tasks().conditions()));
         let standing =
             standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));

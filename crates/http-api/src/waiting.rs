@@ -7,12 +7,12 @@ use operations::admin::convert::time;
 use partition::dispatch::{ItemStatus, Kind, Stage};
 use runtime::observe::codes;
 
-/// `standings` is the dispatch status of the instance's work items.
-pub(super) fn waiting_for(view: &InstanceView, standings: &[ItemStatus]) -> Option<WaitingFor> {
+/// `statuses` is the dispatch status of the instance's work items.
+pub(super) fn waiting_for(view: &InstanceView, statuses: &[ItemStatus]) -> Option<WaitingFor> {
     let (kind, detail, code) = match &view.waiting {
         Waiting::Nothing => return None,
         Waiting::Worker => {
-            let turn = standings.iter().find(|standing| standing.kind == Kind::Turn);
+            let turn = statuses.iter().find(|status| status.kind == Kind::Turn);
             let (detail, code) =
                 turn.map_or_else(|| ("a worker to run its next turn".to_owned(), None), worker);
             (WaitingKind::Worker, detail, code)
@@ -22,7 +22,7 @@ pub(super) fn waiting_for(view: &InstanceView, standings: &[ItemStatus]) -> Opti
         Waiting::Stuck { reason } => (WaitingKind::Stuck, reason.clone(), Some(codes::INSTANCE_STUCK.id)),
         Waiting::Tasks(open) => {
             let own = tasks(open);
-            let late = standings.iter().filter(|standing| standing.kind == Kind::Activity);
+            let late = statuses.iter().filter(|status| status.kind == Kind::Activity);
             let late = late.map(worker).find(|(_, code)| code.is_some());
             match late {
                 Some((why, code)) => (WaitingKind::Tasks, format!("{own}; one waits for {why}"), code),
@@ -34,17 +34,17 @@ pub(super) fn waiting_for(view: &InstanceView, standings: &[ItemStatus]) -> Opti
 }
 
 /// Explains a work item's wait, with a code if it needs attention.
-fn worker(standing: &ItemStatus) -> (String, Option<&'static str>) {
-    let ItemStatus { name, version, given_back, attempts, .. } = standing;
-    let what = match standing.kind {
+fn worker(status: &ItemStatus) -> (String, Option<&'static str>) {
+    let ItemStatus { name, version, given_back, attempts, .. } = status;
+    let what = match status.kind {
         Kind::Turn => "orchestration",
         Kind::Activity => "activity",
         Kind::Batch => "entity",
     };
     let of =
         if version.is_empty() { format!("{what} {name:?}") } else { format!("{what} {name:?} {version:?}") };
-    match standing.stage {
-        Stage::NoWorker => (no_worker(&of, standing), Some(codes::NO_WORKER.id)),
+    match status.stage {
+        Stage::NoWorker => (no_worker(&of, status), Some(codes::NO_WORKER.id)),
         Stage::Slot => (format!("a free worker for {of}"), None),
         Stage::Limited => {
             (format!("the concurrency or rate limit of {of}"), Some(codes::ACTIVITY_LIMITED.id))
@@ -128,10 +128,19 @@ mod tests {
 
     use super::*;
 
-    fn standing(stage: Stage, given_back: u32) -> ItemStatus {
+    fn standing(stage: Stage, abandoned: u32) -> ItemStatus {
         let (name, version) = ("pay".to_owned(), "2".to_owned());
-        let (whose, standing_by) = (Whose::default(), 0);
-        ItemStatus { kind: Kind::Activity, name, version, whose, standing_by, stage, given_back, attempts: 4 }
+        let (owner, standing_by) = (Whose::default(), 0);
+        ItemStatus {
+            kind: Kind::Activity,
+            name,
+            version,
+            whose: owner,
+            standing_by,
+            stage,
+            given_back: abandoned,
+            attempts: 4,
+        }
     }
 
     #[test]
@@ -147,27 +156,27 @@ mod tests {
     #[test]
     fn unclaimed_or_abandoned_work_is_reported_with_a_code() {
         let after = Duration::from_millis(1_500);
-        let told = |stage, given_back| worker(&standing(stage, given_back));
-        let (detail, code) = told(Stage::NoWorker, 0);
+        let describe = |stage, abandoned| worker(&standing(stage, abandoned));
+        let (detail, code) = describe(Stage::NoWorker, 0);
         assert_eq!(
             (detail.as_str(), code),
             ("a worker for activity \"pay\" \"2\"; none is connected", Some("OL-3005"))
         );
-        let whose = Whose::from(Party { site: "west", app: "shop" });
+        let owner = Whose::from(Party { site: "west", app: "shop" });
         let owned =
-            |standing_by| ItemStatus { whose: whose.clone(), standing_by, ..standing(Stage::NoWorker, 0) };
-        for (standing_by, told) in
+            |standing_by| ItemStatus { whose: owner.clone(), standing_by, ..standing(Stage::NoWorker, 0) };
+        for (standing_by, describe) in
             [(0, "which has none connected"), (1, "and the only connected worker is on standby")]
         {
             let detail = worker(&owned(standing_by)).0;
-            assert!(detail.ends_with(&format!("the task hub is owned by west/shop, {told}")), "{detail}");
+            assert!(detail.ends_with(&format!("the task hub is owned by west/shop, {describe}")), "{detail}");
         }
-        let (detail, code) = told(Stage::NextTry { after }, 3);
+        let (detail, code) = describe(Stage::NextTry { after }, 3);
         assert!(detail.contains("3 times so far, next try in 1.5 s"), "{detail}");
         assert_eq!(code, Some("OL-3010"));
-        let (detail, code) = told(Stage::NextTry { after }, 0);
+        let (detail, code) = describe(Stage::NextTry { after }, 0);
         assert!(detail.contains("4 attempts ended"), "{detail}");
         assert_eq!(code, Some("OL-3004"));
-        assert_eq!((told(Stage::Slot, 0).1, told(Stage::Answer, 0).1), (None, None));
+        assert_eq!((describe(Stage::Slot, 0).1, describe(Stage::Answer, 0).1), (None, None));
     }
 }

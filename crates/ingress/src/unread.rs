@@ -23,7 +23,7 @@ const CONNECTION_BYTES_MAX: u32 = 32 << 20;
 /// Unread bytes per listener.
 const LISTENER_BYTES_MAX: usize = 256 << 20;
 /// How long a response may hold budget that others are waiting for.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which waiters signal contention.
 const REMIND_EVERY: Duration = Duration::from_secs(1);
 
@@ -45,14 +45,14 @@ impl ResponseBudget {
     /// Creates a connection's share.
     pub fn share(&self) -> Arc<Unread> {
         let share = Arc::new(Semaphore::new(CONNECTION_BYTES_MAX as usize));
-        Arc::new(Unread { room: self.clone(), share, last: AtomicU64::new(0), numbers: Mutex::default() })
+        Arc::new(Unread { budget: self.clone(), share, last: AtomicU64::new(0), numbers: Mutex::default() })
     }
 }
 
 /// The unread responses of one connection.
 #[derive(Debug)]
 pub struct Unread {
-    room: ResponseBudget,
+    budget: ResponseBudget,
     share: Arc<Semaphore>,
     last: AtomicU64,
     /// Sequence numbers of the unread responses.
@@ -68,12 +68,12 @@ impl Unread {
         self: &Arc<Self>,
         make: impl Fn() -> Making,
     ) -> Result<(Bytes, T), E> {
-        let made = make().await?;
-        if made.0.len() <= self.room.short_bytes_max {
-            return Ok(made);
+        let response = make().await?;
+        if response.0.len() <= self.budget.short_bytes_max {
+            return Ok(response);
         }
         // Boxed, because most responses are short.
-        Box::pin(self.large(made, make)).await
+        Box::pin(self.large(response, make)).await
     }
 
     async fn large<T, E, Making: Future<Output = Result<(Bytes, T), E>>>(
@@ -91,30 +91,30 @@ impl Unread {
             }
             drop((bytes, rest));
             reserved = self.reserve(needed).await;
-            let mut making = pin!(make());
+            let mut pending = pin!(make());
             // Waiting for an instance that has since been purged would never return.
-            let made = timeout(PATIENCE, &mut making).await.ok();
-            reserved.take_if(|_| made.is_none());
-            (bytes, rest) = match made {
-                Some(made) => made?,
-                None => making.await?,
+            let response = timeout(TIMEOUT, &mut pending).await.ok();
+            reserved.take_if(|_| response.is_none());
+            (bytes, rest) = match response {
+                Some(response) => response?,
+                None => pending.await?,
             };
         }
     }
 
     fn try_reserve(&self, bytes: u32) -> Option<Permits> {
-        let of = |room: &Arc<Semaphore>| Arc::clone(room).try_acquire_many_owned(bytes).ok();
-        Some([of(&self.share)?, of(&self.room.bytes)?])
+        let of = |budget: &Arc<Semaphore>| Arc::clone(budget).try_acquire_many_owned(bytes).ok();
+        Some([of(&self.share)?, of(&self.budget.bytes)?])
     }
 
     /// Reserves in FIFO order. Never `None`, because the semaphores are never closed.
     async fn reserve(&self, bytes: u32) -> Option<Permits> {
         let share = Arc::clone(&self.share).acquire_many_owned(bytes).await.ok()?;
-        let mut room = pin!(Arc::clone(&self.room.bytes).acquire_many_owned(bytes));
+        let mut permit = pin!(Arc::clone(&self.budget.bytes).acquire_many_owned(bytes));
         loop {
-            match timeout(REMIND_EVERY, &mut room).await {
-                Ok(room) => return Some([share, room.ok()?]),
-                Err(_) => self.room.wanted.notify_waiters(),
+            match timeout(REMIND_EVERY, &mut permit).await {
+                Ok(permit) => return Some([share, permit.ok()?]),
+                Err(_) => self.budget.wanted.notify_waiters(),
             }
         }
     }
@@ -134,18 +134,18 @@ impl Unread {
         tokio::select! {
             biased;
             () = connection => {}
-            () = self.until_in_the_way() => {
+            () = self.until_blocking() => {
                 tracing::warn!(code = codes::ANSWERS_UNREAD.id, "closing a connection that is not reading its responses");
             }
         }
     }
 
-    async fn until_in_the_way(&self) {
+    async fn until_blocking(&self) {
         loop {
-            self.room.wanted.notified().await;
+            self.budget.wanted.notified().await;
             let Some(oldest) = self.numbers().first().copied() else { continue };
-            tokio::time::sleep(PATIENCE).await;
-            let is_wanted = timeout(2 * REMIND_EVERY, self.room.wanted.notified()).await.is_ok();
+            tokio::time::sleep(TIMEOUT).await;
+            let is_wanted = timeout(2 * REMIND_EVERY, self.budget.wanted.notified()).await.is_ok();
             if is_wanted && self.numbers().contains(&oldest) {
                 return;
             }
@@ -198,8 +198,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn non_reading_client_delays_only_its_own_large_responses() {
-        let room = ResponseBudget::new(SHORT);
-        let (slow, other) = (room.share(), room.share());
+        let budget = ResponseBudget::new(SHORT);
+        let (slow, other) = (budget.share(), budget.share());
         let unread = answer(&slow, SHARE + 1).await.expect("it is alone");
         assert!(answer(&slow, SHORT + 1).await.is_none());
         assert!(answer(&slow, SHORT).await.is_some());
@@ -210,27 +210,27 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn non_reading_client_is_disconnected_once_others_wait_for_budget() {
-        let (room, mut connections) = (ResponseBudget::new(SHORT), JoinSet::new());
+        let (budget, mut connections) = (ResponseBudget::new(SHORT), JoinSet::new());
         for _ in 0..LISTENER_BYTES_MAX / SHARE {
-            let unread = room.share();
+            let unread = budget.share();
             let held = answer(&unread, SHARE).await;
             connections.spawn(async move {
                 unread.around(pending()).await;
                 drop(held);
             });
         }
-        assert!(timeout(HOUR, connections.join_next()).await.is_err(), "they are in nobody's way");
-        let (idle, asking) = (room.share(), room.share());
-        let (idle, answered) = tokio::join!(timeout(HOUR, idle.around(pending())), answer(&asking, SHARE));
+        assert!(timeout(HOUR, connections.join_next()).await.is_err(), "they block nothing");
+        let (idle, active) = (budget.share(), budget.share());
+        let (idle, answered) = tokio::join!(timeout(HOUR, idle.around(pending())), answer(&active, SHARE));
         assert!(idle.is_err() && answered.is_some());
     }
 
     #[tokio::test(start_paused = true)]
     async fn response_that_cannot_be_rebuilt_releases_its_budget() {
-        let (unread, asked) = (ResponseBudget::new(SHORT).share(), AtomicU64::new(0));
+        let (unread, calls) = (ResponseBudget::new(SHORT).share(), AtomicU64::new(0));
         let first = answer(&unread, SHARE).await;
         let once = unread.answer(|| async {
-            if asked.fetch_add(1, Ordering::Relaxed) == 0 { made(SHARE).await } else { pending().await }
+            if calls.fetch_add(1, Ordering::Relaxed) == 0 { made(SHARE).await } else { pending().await }
         });
         let (never, (), next) =
             tokio::join!(timeout(2 * HOUR, once), async { drop(first) }, answer(&unread, SHARE));

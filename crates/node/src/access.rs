@@ -54,6 +54,6 @@ mod tests {
         assert_eq!((verb.as_str(), on.chars().count(), detail.len()), ("purge", 1_000, 1_002));
         assert!(on.len() <= 4_000);
         let other = audit_event(AdminOp::Purge, "", &"x".repeat(5_001));
-        assert_ne!(other.detail, detail, "who approves of one does not approve of the other");
+        assert_ne!(other.detail, detail, "approving one does not approve the other");
     }
 }

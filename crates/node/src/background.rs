@@ -19,9 +19,9 @@ const DISPATCH_TICK: Duration = Duration::from_millis(100);
 /// Starts the tasks of a cluster member. `about` is its description, to be kept current in the catalog.
 pub fn spawn_member(node: &Arc<Node>, about: Option<RegisterNode>) {
     let (tasks, renewing) = (node.tasks(), Arc::clone(node));
-    tasks.spawn_critical("node lease", Box::pin(async move { renewing.keep_lease().await }));
+    tasks.spawn_critical("node lease", Box::pin(async move { renewing.run_lease_renewal().await }));
     tasks.spawn_critical("reconciler", reconciler::run(Arc::clone(node), about));
-    tasks.spawn("failure detector", node, |node, _| async move { node.keep_listening().await });
+    tasks.spawn("failure detector", node, |node, _| async move { node.run_failure_detector().await });
     tasks.spawn("outage detector", node, |node, _| async move { node.watch_outages().await });
     tasks.spawn("health reports", node, |node, _| async move { node.keep_reporting().await });
     tasks.spawn("evidence calls", node, |node, _| async move { node.serve_evidence().await });

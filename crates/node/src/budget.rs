@@ -20,7 +20,7 @@ use runtime::observe::codes;
 use super::Node;
 
 /// Free space is checked once per this many commands without large payloads.
-const LOOKED_AT_EVERY: u32 = 64;
+const COMMANDS_PER_CHECK: u32 = 64;
 /// Disk space reserved for checkpoints, as a multiple of the checkpoint size. Each change is written twice, and the
 /// next checkpoint accumulates meanwhile.
 const CHECKPOINTS_LEFT: u64 = 4;
@@ -46,13 +46,13 @@ impl Node {
             .values()
             .filter(|hub| self.open_hub_named(&hub.name).is_none())
             .for_each(|hub| hub.measure_closed());
-        self.disk_room.look();
+        self.disk_budget.check_space();
     }
 }
 
 /// Admits new work while the disk has enough free space.
 #[derive(Debug)]
-pub struct DiskRoom {
+pub struct DiskBudget {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// New work is refused below this many free bytes.
@@ -61,21 +61,21 @@ pub struct DiskRoom {
     asked: AtomicU32,
     is_short: AtomicBool,
     /// Exports `is_short` as a metric.
-    told: Gauge,
+    gauge: Gauge,
 }
 
-impl DiskRoom {
+impl DiskBudget {
     /// Monitors the disk that holds the given directory.
     pub fn new(
         (disk, dir): (Arc<dyn Disk>, PathBuf),
         storage: &config::Storage,
         gateway: Arc<Gateway>,
-        told: Gauge,
+        gauge: Gauge,
     ) -> Self {
         let checkpoint = u64::try_from(storage.checkpoint_bytes).unwrap_or(u64::MAX);
         let bytes_min = storage.segment_bytes.saturating_add(checkpoint.saturating_mul(CHECKPOINTS_LEFT));
-        let (asked, is_short) = (AtomicU32::new(0), AtomicBool::new(false));
-        Self { disk, dir, bytes_min, gateway, asked, is_short, told }
+        let (calls, is_short) = (AtomicU32::new(0), AtomicBool::new(false));
+        Self { disk, dir, bytes_min, gateway, asked: calls, is_short, gauge }
     }
 
     /// Whether to admit a command.
@@ -83,25 +83,25 @@ impl DiskRoom {
         if !brings_work(command) {
             return true;
         }
-        let is_due = self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(LOOKED_AT_EVERY);
-        !(is_due || has_large_texts || self.is_short.load(Ordering::Relaxed)) || self.look()
+        let is_due = self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMMANDS_PER_CHECK);
+        !(is_due || has_large_texts || self.is_short.load(Ordering::Relaxed)) || self.check_space()
     }
 
     /// Refuses a new task hub while new work is refused.
     pub(super) fn for_a_hub(&self) -> Result<(), Unavailable> {
-        if self.look() { Ok(()) } else { Err(Unavailable::DiskFull) }
+        if self.check_space() { Ok(()) } else { Err(Unavailable::DiskFull) }
     }
 
     /// Whether there is space for new work. Always true in a cluster, where a full node yields
     /// leadership instead.
-    pub fn look(&self) -> bool {
+    pub fn check_space(&self) -> bool {
         let free = self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX);
         let is_short = free < self.bytes_min && !self.gateway.reaches_others();
         let was_short = self.is_short.swap(is_short, Ordering::Relaxed);
         if is_short {
-            self.told.set(1);
+            self.gauge.set(1);
         } else if was_short {
-            self.told.set(0);
+            self.gauge.set(0);
         }
         let (needed, dir) = (self.bytes_min, self.dir.display());
         match (was_short, is_short) {

@@ -86,41 +86,41 @@ impl Hub {
     /// Handles a work item that its worker abandoned.
     pub fn abandoned(&self, token: &Token) {
         self.gateway.answered(self.dispatch(), token);
-        if !self.gives_back(token, false) {
+        if !self.abandon_remote(token, false) {
             self.dispatch().abandoned(token);
         }
     }
 
     /// Reassigns a work item because its worker has not registered `name`.
-    pub fn lacked(&self, token: &Token, name: &str) {
+    pub fn reassign_unregistered(&self, token: &Token, name: &str) {
         self.gateway.answered(self.dispatch(), token);
         let answered = Answered { dispatch: self.dispatch(), token };
         let member = self.member(token.partition);
-        if !member.is_ok_and(|member| member.route.gives_back_lacked(answered, name)) {
-            self.dispatch().lacked(token, name);
+        if !member.is_ok_and(|member| member.route.abandon_unregistered(answered, name)) {
+            self.dispatch().reassign_unregistered(token, name);
         }
     }
 
     /// Redispatches a work item whose result is unusable, possibly to the same worker.
-    pub fn spoilt(&self, token: &Token) {
+    pub fn on_invalid_response(&self, token: &Token) {
         self.gateway.answered(self.dispatch(), token);
-        if !self.gives_back(token, true) {
-            self.dispatch().spoilt(token);
+        if !self.abandon_remote(token, true) {
+            self.dispatch().on_invalid_response(token);
         }
     }
 
     /// Reassigns a turn to another worker because its result had no token.
     pub fn unnamed(&self, instance: &InstanceId) {
         let route = self.member(instance.partition(self.partitions())).map(|member| &member.route);
-        if !route.is_ok_and(|route| route.gives_back_unnamed(instance)) {
+        if !route.is_ok_and(|route| route.abandon_tokenless(instance)) {
             self.dispatch().unnamed(instance);
         }
     }
 
     /// Notifies the node that dispatched the item, if it is remote. Returns whether it did.
-    fn gives_back(&self, token: &Token, spoilt: bool) -> bool {
+    fn abandon_remote(&self, token: &Token, is_invalid: bool) -> bool {
         let answered = Answered { dispatch: self.dispatch(), token };
-        self.member(token.partition).is_ok_and(|member| member.route.gives_back(answered, spoilt))
+        self.member(token.partition).is_ok_and(|member| member.route.abandon_remote(answered, is_invalid))
     }
 }
 
@@ -158,7 +158,7 @@ impl<'a> Answering<'a> {
     }
 
     fn redispatch(&self, token: &Token) {
-        if !self.hub.gives_back(token, false) {
+        if !self.hub.abandon_remote(token, false) {
             self.hub.dispatch().unanswered(token);
         }
     }

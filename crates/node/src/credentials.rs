@@ -26,12 +26,12 @@ use crate::cluster::OnDisk;
 /// Makes tokens recognisable to people and secret scanners.
 pub const TOKEN_PREFIX: &str = "olt_";
 /// The refresh interval.
-const ASK_EVERY: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum delay before unknown credentials trigger another refresh, since any caller can present
 /// them.
-const DOUBT_PAUSE: Duration = Duration::from_millis(50);
+const MISS_REFRESH_DELAY: Duration = Duration::from_millis(50);
 /// How long a caller with unknown credentials waits for that refresh.
-const DOUBT_MAX: Duration = Duration::from_secs(1);
+const MISS_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Length of the hash prefix used for lookup. The full hash is compared afterwards.
 const PLACE_BYTES: usize = 8;
 
@@ -70,7 +70,7 @@ pub struct Access {
     /// disk.
     asks: Mutex<OnDisk>,
     /// Counts cache misses, each of which may be a new credential.
-    doubts: watch::Sender<u64>,
+    cache_misses: watch::Sender<u64>,
     /// How many of those misses a later refresh has covered.
     settled: watch::Sender<u64>,
     /// The node's clock, so that credentials expire in cluster time.
@@ -135,18 +135,18 @@ impl Access {
     pub async fn ask(&self, node: &Node) -> Result<(), Unavailable> {
         self.clock.get_or_init(|| node.clock());
         self.learn_from(node.catalog().unless_older(node.catalog().credentials()), |on_disk, now| {
-            node.keep_credentials(on_disk, now)
+            node.cache_credentials(on_disk, now)
         })
         .await
     }
 
     async fn learn_from(
         &self,
-        asked: impl Future<Output = Result<Vec<CredentialView>, Unavailable>>,
+        pending: impl Future<Output = Result<Vec<CredentialView>, Unavailable>>,
         keep: impl FnOnce(&mut OnDisk, &[CredentialView]),
     ) -> Result<(), Unavailable> {
         let mut on_disk = self.asks.lock().await;
-        let credentials = asked.await?;
+        let credentials = pending.await?;
         self.learn(credentials.clone());
         keep(&mut on_disk, &credentials);
         Ok(())
@@ -170,9 +170,12 @@ impl Access {
     /// Waits until credentials created earlier through any node are cached, or the catalog fails to
     /// respond.
     pub async fn catch_up(&self) {
-        self.doubts.send_modify(|count| *count += 1);
-        let (doubts, mut settled) = (*self.doubts.borrow(), self.settled.subscribe());
-        drop(tokio::time::timeout(DOUBT_MAX, settled.wait_for(|settled| *settled >= doubts)).await);
+        self.cache_misses.send_modify(|count| *count += 1);
+        let (invalidations, mut settled) = (*self.cache_misses.borrow(), self.settled.subscribe());
+        drop(
+            tokio::time::timeout(MISS_REFRESH_TIMEOUT, settled.wait_for(|settled| *settled >= invalidations))
+                .await,
+        );
     }
 
     /// Starts keeping the credentials current.
@@ -182,35 +185,35 @@ impl Access {
     }
 
     async fn follow(&self, node: &Node) {
-        let (mut moved, mut doubts) = (node.catalog.watch(), self.doubts.subscribe());
+        let (mut moved, mut invalidations) = (node.catalog.watch(), self.cache_misses.subscribe());
         let following = async {
             loop {
-                let before = *doubts.borrow_and_update();
+                let before = *invalidations.borrow_and_update();
                 if let Err(why) = self.ask(node).await {
                     tracing::debug!(%why, "failed to read credentials from the catalog");
                 }
                 self.settled.send_replace(before);
-                let doubted = async {
-                    tokio::time::sleep(DOUBT_PAUSE).await;
-                    doubts.changed().await
+                let invalidated = async {
+                    tokio::time::sleep(MISS_REFRESH_DELAY).await;
+                    invalidations.changed().await
                 };
                 // Either event triggers a refresh.
                 tokio::select! {
                     biased;
-                    _moved = tokio::time::timeout(ASK_EVERY, moved.next_layout()) => {}
-                    _doubted = doubted => {}
+                    _moved = tokio::time::timeout(REFRESH_INTERVAL, moved.next_layout()) => {}
+                    _doubted = invalidated => {}
                 }
             }
         };
-        let remembering = async {
-            if let Some(kept) = node.credentials_as_kept().await {
+        let load_cached = async {
+            if let Some(kept) = node.cached_credentials().await {
                 // A refresh may have completed meanwhile.
                 self.known.send_modify(|known| {
                     known.get_or_insert_with(|| Arc::new(Credentials::of(kept)));
                 });
             }
         };
-        join(following, remembering).await;
+        join(following, load_cached).await;
     }
 
     /// Looks up a token's credential, comparing the full hash in constant time.
@@ -310,8 +313,8 @@ mod tests {
     #[test]
     fn certificate_matches_only_its_literal_names() {
         let names = ["*.corp.example", "shop.example", "10.0.0.1"].map(str::to_owned);
-        let made = rcgen::generate_simple_self_signed(names).expect("a certificate");
-        let certificate = EndEntityCert::try_from(made.cert.der()).expect("it can be read");
+        let created = rcgen::generate_simple_self_signed(names).expect("a certificate");
+        let certificate = EndEntityCert::try_from(created.cert.der()).expect("it can be read");
         let has = ["admin.corp.example", "Shop.example", "10.0.0.1", "10.0.0.2"]
             .map(|name| has_name(&certificate, name));
         assert_eq!(has, [false, true, true, false]);

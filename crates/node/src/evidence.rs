@@ -162,7 +162,7 @@ impl Node {
                 let inspected = address.inspect(move |it| (it.evidence(me), it.checkpoint_index()));
                 let wait = Duration::from_millis(wait_ms.into());
                 let (mut evidence, checkpoint) = timeout(wait, inspected).await.ok()?.ok()?;
-                if replica.is_damaged() || replica.has_rot() {
+                if replica.is_damaged() || replica.has_corruption() {
                     mark_rows_damaged(&mut evidence);
                 }
                 Some(ReplicaReport {

@@ -32,8 +32,8 @@ use runtime::observe::metrics::HubMetrics;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::Member;
-use super::budget::{DiskRoom, brings_work};
-use super::cluster::leases::unknown_writes::{Begun, UnknownWrites};
+use super::budget::{DiskBudget, brings_work};
+use super::cluster::leases::unknown_writes::{InFlightWrite, UnknownWrites};
 use super::request_counts::Counted;
 use super::volatile::VolatileStorage;
 use crate::limits::Addition;
@@ -52,11 +52,11 @@ pub struct Hub {
     pub(super) unsettled: UnknownWrites,
     pub(super) bulk: Bulk,
     pub(super) gateway: Arc<Gateway>,
-    pub(super) disk_room: Arc<DiskRoom>,
+    pub(super) disk_budget: Arc<DiskBudget>,
     /// Set if the hub is volatile.
     pub(super) memory: Option<Arc<VolatileStorage>>,
     /// The remaining bytes of [`FILTERS_BYTES_MAX`].
-    pub(super) filters_room: Arc<Semaphore>,
+    pub(super) filter_budget: Arc<Semaphore>,
     /// The hub's own id reuse policy, with the version of the limits that it came from.
     pub(super) id_reuse: std::sync::Mutex<(u64, engine::catalog::IdReuse)>,
 }
@@ -68,13 +68,13 @@ pub(super) const FILTERS_BYTES_MAX: usize = 128 << 20;
 struct Open<'a> {
     hub: &'a Hub,
     instance: &'a InstanceId,
-    begun: Option<Begun>,
+    begun: Option<InFlightWrite>,
 }
 
 impl Drop for Open<'_> {
     fn drop(&mut self) {
         if let Some(begun) = self.begun.take() {
-            self.hub.unsettled().note(begun, self.instance);
+            self.hub.unknown_writes().note(begun, self.instance);
         }
     }
 }
@@ -161,8 +161,8 @@ impl Hub {
         self.dispatch().allow(&lease.policy);
         self.links.lease.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(lease);
-            let was_everybodys = known.as_ref().is_some_and(|known| known.is_every_sites());
-            if !was_everybodys && lease.is_every_sites() {
+            let was_shared = known.as_ref().is_some_and(|known| known.is_every_sites());
+            if !was_shared && lease.is_every_sites() {
                 let code = codes::OWNED_BY_EVERY_SITE.id;
                 tracing::warn!(
                     code,
@@ -176,18 +176,18 @@ impl Hub {
     }
 
     /// Workers of other apps that this node rejected.
-    pub fn strangers(&self) -> &OtherAppWorkers {
-        &self.links.strangers
+    pub fn other_app_workers(&self) -> &OtherAppWorkers {
+        &self.links.other_app_workers
     }
 
     /// Writes with an unknown outcome that no receipt records yet.
-    pub fn unsettled(&self) -> &UnknownWrites {
+    pub fn unknown_writes(&self) -> &UnknownWrites {
         &self.unsettled
     }
 
     /// Reserves memory for a worker's filter. Returns `None` if the budget is exhausted.
-    pub fn room_for_filter(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.filters_room).try_acquire_many_owned(bytes).ok()
+    pub fn reserve_filter_memory(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.filter_budget).try_acquire_many_owned(bytes).ok()
     }
 
     /// Assigns work items to workers.
@@ -208,15 +208,15 @@ impl Hub {
         }
         let span = self.dispatch().tracer().and_then(|tracer| tracer.request(instance, &command));
         let mut open = Open { hub: self, instance, begun: self.begun(&command) };
-        let told = match QueueRequest::now() {
+        let outcome = match QueueRequest::now() {
             None => self.ask_now(instance, command).await,
-            Some(wish) => Box::pin(wish.ask(self, instance, command)).await,
+            Some(queue_request) => Box::pin(queue_request.ask(self, instance, command)).await,
         };
         if let Some(span) = span {
-            span.finish(told.as_ref());
+            span.finish(outcome.as_ref());
         }
-        open.begun.take_if(|_| told != Err(Unavailable::Unknown));
-        told
+        open.begun.take_if(|_| outcome != Err(Unavailable::Unknown));
+        outcome
     }
 
     /// Sends a command to the instance's partition and waits for the commit, without queueing.
@@ -248,7 +248,7 @@ impl Hub {
         let payloads = payloads::take_out(&mut command, member.uploads.apart());
         let has_space = match &self.memory {
             Some(memory) => !brings_work(&command) || memory.has_space(),
-            None => self.disk_room.takes(&command, !payloads.is_empty()),
+            None => self.disk_budget.takes(&command, !payloads.is_empty()),
         };
         if !has_space {
             return Err(Unavailable::DiskFull);
@@ -332,7 +332,7 @@ impl Hub {
     /// rest as missing.
     pub fn partitions_shown(&self) -> Vec<PartitionId> {
         let all = self.partition_ids();
-        let Some(looking) = StaleReads::now() else { return all.collect() };
+        let Some(stale_reads) = StaleReads::now() else { return all.collect() };
         let is_here =
             |partition: &PartitionId| self.member(*partition).is_ok_and(|member| member.local().is_some());
         let (here, missing): (Vec<_>, Vec<_>) = all.clone().partition(is_here);
@@ -340,7 +340,7 @@ impl Hub {
             // The first query will report that there is no local replica.
             return all.collect();
         }
-        looking.lacks(missing);
+        stale_reads.lacks(missing);
         here
     }
 

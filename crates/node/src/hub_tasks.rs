@@ -117,9 +117,9 @@ fn spawn_per_hub(node: &Arc<Node>, tasks: &Supervisor, name: &'static str, task:
 /// On a single node, follows catalog changes that commit once a full disk has space again, long
 /// after their caller got an unknown outcome. Also opens hubs whose files did not fit.
 pub(crate) async fn follow_late_changes(node: Arc<Node>) {
-    let room = async || {
+    let until_space = async || {
         tokio::time::sleep(AGAIN).await;
-        while !node.disk_room.look() {
+        while !node.disk_budget.check_space() {
             tokio::time::sleep(AGAIN).await;
         }
     };
@@ -127,13 +127,13 @@ pub(crate) async fn follow_late_changes(node: Arc<Node>) {
     loop {
         tokio::select! {
             biased;
-            () = node.catalog.hubs_in_doubt.notified() => {}
-            () = room(), if lacks_room => {}
+            () = node.catalog.hub_sync_needed.notified() => {}
+            () = until_space(), if lacks_room => {}
         }
         lacks_room = loop {
             match node.follow_hubs().await {
                 Err(HubError::Unavailable(_)) => tokio::time::sleep(AGAIN).await,
-                followed => break followed.is_err_and(|error| error.lacks_room()),
+                followed => break followed.is_err_and(|error| error.is_out_of_space()),
             }
         };
     }
@@ -141,20 +141,20 @@ pub(crate) async fn follow_late_changes(node: Arc<Node>) {
 
 impl Node {
     /// Waits for hub syncs that have already read the catalog. They would undo a later opening or closing of a hub.
-    pub(super) async fn after_older_looks(&self) {
-        drop(self.looking_at_hubs.write().await);
+    pub(super) async fn wait_for_hub_syncs(&self) {
+        drop(self.hub_sync.write().await);
     }
 
     /// Changes an existing hub, then waits for older hub syncs so that they cannot undo the caller's next step.
     pub(super) async fn change_known_hub(&self, name: &str, command: Command) -> Result<Reply, HubError> {
         let reply = self.catalog.change_hub(name, command).await?;
-        self.after_older_looks().await;
+        self.wait_for_hub_syncs().await;
         Ok(reply)
     }
 
     /// Drops, closes and opens hubs to match the catalog. A hub that fails to open does not block the others.
     pub(super) async fn follow_hubs(&self) -> Result<(), HubError> {
-        let _looking = self.looking_at_hubs.read().await;
+        let _guard = self.hub_sync.read().await;
         let (here, known) = (self.hubs_here(), self.catalog.unless_older(self.catalog.hubs()).await?);
         for removed in control::reconciler::removed_hubs(here, &known) {
             self.drop_hub(removed).await;
@@ -192,7 +192,7 @@ mod tests {
             let begun = begun.clone();
             async move {
                 let here = Arc::new(());
-                begun.send(Arc::clone(&here)).await.expect("somebody listens");
+                begun.send(Arc::clone(&here)).await.expect("the receiver is open");
                 std::future::pending::<()>().await;
                 drop(here);
             }

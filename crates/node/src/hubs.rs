@@ -22,7 +22,7 @@ use peers::bulk::Bulk;
 use peers::fail_fast;
 use peers::route::Route;
 use peers::served_hub::{Claimed, ServedHub};
-use peers::waits::Elsewhere;
+use peers::waits::RemoteWaiters;
 use runtime::observe::codes;
 use storage::{GroupKey, Record};
 use tokio::sync::watch;
@@ -103,7 +103,7 @@ pub enum HubError {
 
 impl HubError {
     /// Whether a partition failed to open only for lack of disk space.
-    pub fn lacks_room(&self) -> bool {
+    pub fn is_out_of_space(&self) -> bool {
         matches!(self, Self::Open(_, Halt::Tables(storage::Error::Full { .. })))
     }
 }
@@ -182,7 +182,7 @@ impl Node {
     }
 
     async fn open_known_hub(&self, name: &str) -> Result<Arc<Hub>, HubError> {
-        let _looking = self.looking_at_hubs.read().await;
+        let _guard = self.hub_sync.read().await;
         match self.catalog.unless_older(self.catalog.hubs()).await?.into_iter().find(|hub| hub.name == name) {
             Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
             Some(view) => self.open_hub(&view).await,
@@ -272,10 +272,10 @@ impl Node {
         if lease.follow_workers.is_some() {
             new.policy.get_or_insert_default().follow_workers = lease.follow_workers;
         }
-        self.disk_room.for_a_hub()?;
+        self.disk_budget.for_a_hub()?;
         let (site, app) = (new.owner.clone().unwrap_or_default(), new.app.clone());
         let reply = self.catalog.change_hub(name, audited(by, catalog::Command::CreateHub(new))).await?;
-        let hub = self.open_as_told(reply).await?;
+        let hub = self.open_from_reply(reply).await?;
         if !app.is_empty() {
             self.announce_first_owner(&hub, site, app).await;
         }
@@ -283,33 +283,33 @@ impl Node {
     }
 
     /// Opens a hub from the catalog's reply, so that no second query can fail after the change.
-    async fn open_as_told(&self, reply: catalog::Reply) -> Result<Arc<Hub>, HubError> {
+    async fn open_from_reply(&self, reply: catalog::Reply) -> Result<Arc<Hub>, HubError> {
         let opened = match reply {
             catalog::Reply::Done(view) | catalog::Reply::Unchanged(view) => self.open_hub(&view).await,
             _ => Err(Unavailable::unexpected_reply().into()),
         };
-        opened.inspect_err(|_| self.catalog.hubs_in_doubt.notify_one()).map_err(after_change)
+        opened.inspect_err(|_| self.catalog.hub_sync_needed.notify_one()).map_err(after_change)
     }
 
     /// Applies a plan, then opens and closes the affected hubs.
     pub async fn apply_plan(self: &Arc<Self>, plan: catalog::ApplyPlan) -> Result<catalog::Reply, HubError> {
         let node = Arc::clone(self);
-        to_its_end(async move { node.carry_plan_out(plan).await }).await
+        to_its_end(async move { node.execute_plan(plan).await }).await
     }
 
-    async fn carry_plan_out(&self, plan: catalog::ApplyPlan) -> Result<catalog::Reply, HubError> {
+    async fn execute_plan(&self, plan: catalog::ApplyPlan) -> Result<catalog::Reply, HubError> {
         if plan.steps.iter().any(|step| matches!(step.command, Some(catalog::Command::CreateHub(_)))) {
-            self.disk_room.for_a_hub()?;
+            self.disk_budget.for_a_hub()?;
         }
         let reply = self.catalog.propose(catalog::Command::ApplyPlan(plan)).await?;
         if matches!(reply, catalog::Reply::Refused(_)) {
             return Ok(reply);
         }
         self.catalog.announce_change();
-        self.after_older_looks().await;
+        self.wait_for_hub_syncs().await;
         let followed = self.follow_hubs().await;
         // Another hub may have been deleted while this one was opening.
-        self.catalog.hubs_in_doubt.notify_one();
+        self.catalog.hub_sync_needed.notify_one();
         followed.map(|()| reply).map_err(after_change)
     }
 
@@ -334,7 +334,7 @@ impl Node {
                 node.close_hub(view.id).await;
             }
             // The request that created or undeleted it may be about to open it.
-            node.catalog.hubs_in_doubt.notify_one();
+            node.catalog.hub_sync_needed.notify_one();
             Ok(())
         })
         .await
@@ -342,11 +342,15 @@ impl Node {
 
     /// Undeletes a hub and opens it.
     pub async fn undelete_hub(self: &Arc<Self>, name: &str, by: &str) -> Result<Arc<Hub>, HubError> {
-        let drained =
-            self.sight_of_lease(name).await?.map(|sight| sight.drained_for_undelete()).unwrap_or_default();
+        let drained = self
+            .read_lease_status(name)
+            .await?
+            .map(|status| status.drained_for_undelete())
+            .unwrap_or_default();
         let command = catalog::Command::UndeleteHub(catalog::UndeleteHub { name: name.to_owned(), drained });
         let (node, name, command) = (Arc::clone(self), name.to_owned(), audited(by, command));
-        to_its_end(async move { node.open_as_told(node.change_known_hub(&name, command).await?).await }).await
+        to_its_end(async move { node.open_from_reply(node.change_known_hub(&name, command).await?).await })
+            .await
     }
 
     /// Removes a deleted hub permanently, with everything in it.
@@ -444,9 +448,9 @@ impl Node {
         for view in views.iter().filter(|view| view.deleted.is_none()) {
             match self.open_hub(view).await {
                 // This hub opens once purging in the others has freed space.
-                Err(error) if error.lacks_room() => {
+                Err(error) if error.is_out_of_space() => {
                     tracing::error!(code = codes::DISK_FULL.id, hub = view.name, %error, "not enough resources to open a task hub; waiting");
-                    self.catalog.hubs_in_doubt.notify_one();
+                    self.catalog.hub_sync_needed.notify_one();
                 }
                 opened => drop(opened?),
             }
@@ -466,7 +470,7 @@ impl Node {
                 owner: self.next_address(),
                 number: 0,
                 records,
-                vouch: false,
+                needs_marker: false,
             });
         }
     }
@@ -551,7 +555,7 @@ impl Node {
         let (clock, alarm) = (Arc::clone(&self.platform.clock), self.gateway().alarm());
         let tracer = self.tracer().map(|tracer| dispatch::HubTracer::new(tracer, &view.name));
         let measure = dispatch::Measure { clock, metrics: metrics.clone(), alarm, tracer };
-        let elsewhere = Elsewhere::new(view.id, Arc::clone(&routes), Arc::clone(self.gateway()));
+        let elsewhere = RemoteWaiters::new(view.id, Arc::clone(&routes), Arc::clone(self.gateway()));
         let links = Arc::new(HubLinks {
             dispatch: Dispatch::new(view.id, signing, options, claims, measure),
             routes: routes.iter().map(|route| Box::new(route.clone()) as _).collect(),
@@ -564,7 +568,7 @@ impl Node {
             origin: view.origin.clone(),
             gate: Arc::new(LinkGate::new(&view.backup, view.lineage().0, Arc::clone(&self.platform.clock))),
             signals: one_for_each(view.partitions),
-            strangers: OtherAppWorkers::default(),
+            other_app_workers: OtherAppWorkers::default(),
             presence: dispatch::Presence::new(Arc::clone(&self.platform.clock)),
         });
         links.dispatch.set_limits(&view.limits);
@@ -599,10 +603,10 @@ impl Node {
             served: Arc::clone(&served),
             unsettled: UnknownWrites::new(self.gateway().me(), self.clock()),
             gateway: Arc::clone(self.gateway()),
-            disk_room: Arc::clone(&self.disk_room),
+            disk_budget: Arc::clone(&self.disk_budget),
             memory: self.volatile.register(view),
             id_reuse: (view.limits.version, view.limits.id_reuse()).into(),
-            filters_room: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
+            filter_budget: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });
         // Register before any partition leads, because peers react to a new leader immediately.
         self.gateway().serve_hub(served);

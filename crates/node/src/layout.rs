@@ -16,12 +16,12 @@ use super::hub::Hub;
 use super::opening::CATALOG;
 
 /// Placement queries issued concurrently, because each waits for a possibly distant quorum.
-const HUBS_AT_ONCE: usize = 256;
+const CONCURRENT_HUBS: usize = 256;
 /// Placements are reread at this age even if the catalog's position is unchanged, because a node restored from an older
 /// copy may have served them.
 const PLACEMENTS_AGE_MAX: Duration = Duration::from_secs(60);
 /// How many times to check whether the nodes that a new hub needs are reachable.
-const LOOKS_FOR_NEW_NODES: u32 = 40;
+const NEW_NODE_CHECKS: u32 = 40;
 
 /// Cached hub placements, valid until the catalog applies another entry.
 #[derive(Debug)]
@@ -57,11 +57,11 @@ impl Node {
     /// just joined.
     pub(super) async fn layout_for(&self, wanted: &ReplicasWanted) -> Result<Layout, Unavailable> {
         let mut layout = self.layout().await?;
-        for _ in 0..LOOKS_FOR_NEW_NODES {
+        for _ in 0..NEW_NODE_CHECKS {
             if layout.absent.nodes.is_empty() || layout.first_placements(1, wanted).is_ok() {
                 break;
             }
-            tokio::time::sleep(self.config.peers.silence_max / LOOKS_FOR_NEW_NODES).await;
+            tokio::time::sleep(self.config.peers.silence_max / NEW_NODE_CHECKS).await;
             layout.absent = Absent { full: layout.absent.full.clone(), ..self.absent(&layout.nodes) };
         }
         Ok(layout)
@@ -77,17 +77,17 @@ impl Node {
         let holds = last.take().filter(|last| {
             Some(last.position) == position && last.hubs == hubs && at < last.at + PLACEMENTS_AGE_MAX
         });
-        let asked = if let Some(holds) = holds {
+        let request = if let Some(holds) = holds {
             holds
         } else {
             let (placements, full) =
                 tokio::try_join!(biased; self.placements_of_hubs(&hubs), self.full_disks())?;
             LastAsked { position: position.unwrap_or_default(), at, hubs: hubs.clone(), placements, full }
         };
-        placements.extend_from_slice(&asked.placements);
+        placements.extend_from_slice(&request.placements);
         let now = self.now();
-        let full = asked.full.iter().filter(|(_, until)| now < *until).map(|(node, _)| *node).collect();
-        *last = position.map(|_| asked);
+        let full = request.full.iter().filter(|(_, until)| now < *until).map(|(node, _)| *node).collect();
+        *last = position.map(|_| request);
         let leaders = self.leaders(&placements);
         let heard_at = self.platform.clock.wall();
         let (absent, mut queued) = (Absent { full, ..self.absent(&nodes) }, self.peer_handler.queued());
@@ -100,11 +100,11 @@ impl Node {
 
     async fn placements_of_hubs(&self, hubs: &[HubView]) -> Result<Vec<PlacementView>, Unavailable> {
         let mut placements = Vec::new();
-        for some in hubs.chunks(HUBS_AT_ONCE) {
-            let asked = some.iter().map(|hub| {
+        for some in hubs.chunks(CONCURRENT_HUBS) {
+            let requests = some.iter().map(|hub| {
                 self.catalog.query(query::Placements { hub: hub.id, name: Some(hub.name.clone()) })
             });
-            placements.extend(futures_util::future::try_join_all(asked).await?.into_iter().flatten());
+            placements.extend(futures_util::future::try_join_all(requests).await?.into_iter().flatten());
         }
         Ok(placements)
     }
@@ -121,12 +121,12 @@ impl Node {
     }
 
     /// The cached layout, with this node's current view of liveness and leaders.
-    pub fn layout_heard_last(&self) -> Layout {
+    pub fn last_known_layout(&self) -> Layout {
         let layout = Layout::clone(&self.catalog.cached());
         self.with_liveness(layout)
     }
 
-    /// Like [`Self::layout_heard_last`], but reads the on-disk cache if the node has only just started.
+    /// Like [`Self::last_known_layout`], but reads the on-disk cache if the node has only just started.
     pub fn layout_last_known(&self) -> Layout {
         self.with_liveness(Layout::clone(&self.catalog.last_accepted_layout()))
     }
@@ -147,12 +147,13 @@ impl Node {
             VotersOf::Hub(name) => layout.hubs.iter().find(|view| view.name == *name).map(|view| view.id),
             VotersOf::Catalog | VotersOf::All => Some(CATALOG),
         };
-        let is_meant = |placement: &&PlacementView| *of == VotersOf::All || Some(placement.hub) == hub;
-        let asked = layout.placements.iter().filter(is_meant).map(async |placement| {
+        let is_selected = |placement: &&PlacementView| *of == VotersOf::All || Some(placement.hub) == hub;
+        let requests = layout.placements.iter().filter(is_selected).map(async |placement| {
             let group = (placement.hub, placement.partition);
             Some((group, tokio::time::timeout(within, self.members_following(group)).await.ok()?.ok()?))
         });
-        for (group, (members, following)) in futures_util::future::join_all(asked).await.into_iter().flatten()
+        for (group, (members, following)) in
+            futures_util::future::join_all(requests).await.into_iter().flatten()
         {
             let voters = members.voters.union(&members.outgoing).map(|replica| replica.0);
             layout.voters.insert(group, voters.collect());
@@ -195,7 +196,7 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::testing::cluster::{Net, PATIENCE, about, open, start};
+    use crate::testing::cluster::{Net, TIMEOUT, about, open, start};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn placements_are_reread_only_after_a_catalog_change() {
@@ -210,12 +211,12 @@ mod tests {
                 if layout.placements.len() <= 1 {
                     break layout;
                 }
-                let asked = last.as_mut().expect("the catalog says where it stands");
+                let asked = last.as_mut().expect("the catalog reports its position");
                 asked.placements.clear();
                 asked.full.push((NodeId(1), Timestamp::ZERO));
             }
         };
-        let kept = tokio::time::timeout(PATIENCE, stands_still).await.expect("no hub is asked about");
+        let kept = tokio::time::timeout(TIMEOUT, stands_still).await.expect("no hub is asked about");
         assert!(kept.absent.full.is_empty(), "the report of a full disk ends all the same");
         let version = member.node.catalog().placements(hub).await.expect("an answer")[0].version;
         let place = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1] };
@@ -238,7 +239,7 @@ mod tests {
         }
         let placed =
             async || first.node.layout_for(&wanted).await.expect("an answer").first_placements(1, &wanted);
-        let refused = placed().await.expect_err("nobody could lead it").to_string();
+        let refused = placed().await.expect_err("no replica could lead it").to_string();
         assert!(
             refused.ends_with(r#"1 of 3 nodes are eligible: "node-2" is silent, "node-3" is silent"#),
             "{refused}"
@@ -253,10 +254,10 @@ mod tests {
             first.node.layout().await.expect("an answer");
         }
         net.join(NodeId(2), Arc::clone(second.gateway()));
-        let is_heard =
+        let is_reachable =
             async { while first.node.layout().await.expect("an answer").absent.is_silent(NodeId(2)) {} };
-        tokio::time::timeout(PATIENCE, is_heard).await.expect("it is heard");
-        assert_eq!(waiting.await.expect("two are heard")[0].nodes, [1, 2]);
+        tokio::time::timeout(TIMEOUT, is_reachable).await.expect("it is reachable");
+        assert_eq!(waiting.await.expect("two are reachable")[0].nodes, [1, 2]);
         net.leave(NodeId(2));
         second.stop().await.expect("an orderly stop");
         first.end(&net).await;

@@ -77,7 +77,7 @@ use storage::{GroupKey, GroupLog};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
-use self::budget::DiskRoom;
+use self::budget::DiskBudget;
 use self::catalog::CatalogClient;
 use self::cluster::node_lease::Leasing;
 use self::cluster::{PeerHandler, Place};
@@ -105,7 +105,7 @@ pub struct Node {
     runners: Vec<RunnerHandle>,
     log: SharedLog,
     stores: Mailbox<StoreJob>,
-    copies: Mailbox<SnapshotJob>,
+    snapshots: Mailbox<SnapshotJob>,
     /// This node's identity and its connection to its peers.
     place: Place,
     registry: ReplicaRegistry,
@@ -119,7 +119,7 @@ pub struct Node {
     changes: Budget,
     unarchived: Budget,
     backpressure: Backpressure,
-    disk_room: Arc<DiskRoom>,
+    disk_budget: Arc<DiskBudget>,
     volatile: Arc<VolatileStorage>,
     /// The memory budget for payload uploads in flight.
     uploads: uploads::UploadBudget,
@@ -135,7 +135,7 @@ pub struct Node {
     /// Held while a hub is being created, opened or removed.
     changing_hubs: tokio::sync::Mutex<()>,
     /// Read-locked from before the catalog's hub list is read until the hubs have been synced to it.
-    looking_at_hubs: tokio::sync::RwLock<()>,
+    hub_sync: tokio::sync::RwLock<()>,
     hold_cursor: tokio::sync::Mutex<cluster::HoldCursor>,
     ready: watch::Sender<bool>,
     /// Counts openings and closings of hubs.
@@ -176,7 +176,7 @@ impl Node {
         // (`cluster::reconciler`).
         if !node.is_one_of_several() {
             let layout = node.layout().await.map_err(StartError::Catalog)?;
-            node.gateway().agreed().hear(layout.cluster_settings.edition());
+            node.gateway().agreed().raise_to(layout.cluster_settings.edition());
             node.raise_edition(&layout).await;
             node.catalog.publish(&Arc::new(layout), None);
             node.open_hubs().await?;
@@ -269,7 +269,7 @@ impl Node {
         self.catalog.member.release().await;
         self.place.gateway.close();
         self.stores.send(StoreJob::Stop);
-        self.copies.send(SnapshotJob::Stop);
+        self.snapshots.send(SnapshotJob::Stop);
         let (done, closed) = mpsc::sync_channel(1);
         self.log.send(log_writer::Job::Close { done });
         self.volatile.close();
@@ -300,17 +300,17 @@ impl Node {
         meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
         let ended = take_replaced(&mut recovered);
         let cache_bytes = config.storage.cache_bytes;
-        let (registry, copies) = (ReplicaRegistry::default(), Mailbox::default());
+        let (registry, snapshots) = (ReplicaRegistry::default(), Mailbox::default());
         let (me, links) = (place.gateway.me(), place.gateway.links().clone());
         let kept = cluster::lineages::read(&*platform.disk, &directory);
         let kept = kept.map_err(system("read the lineage file"))?;
         let leasing = Leasing::new(config.serving, (me, links), Arc::clone(&platform.clock), kept);
         place.gateway.serves_while(leasing.serving.clone(), metrics.log.disk_full.clone());
         let (on, short) = ((Arc::clone(&platform.disk), directory.clone()), metrics.log.disk_full.clone());
-        let disk_room = DiskRoom::new(on, &config.storage, Arc::clone(&place.gateway), short);
+        let disk_space = DiskBudget::new(on, &config.storage, Arc::clone(&place.gateway), short);
         let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.agreed_clock());
         let volatile = VolatileStorage::open(&config, &platform, place.gateway.links().are_some());
-        let peer_handler = Arc::new(PeerHandler::new(registry.clone(), copies.clone(), leasing));
+        let peer_handler = Arc::new(PeerHandler::new(registry.clone(), snapshots.clone(), leasing));
         let catalog = CatalogClient::new(&place.gateway, &peer_handler, &metrics, &platform.disk, directory);
         let mut node = Self {
             tracer: config.tracing.tracer(&platform.clock),
@@ -323,7 +323,7 @@ impl Node {
             changes: Budget::new(config.storage.checkpoint_bytes),
             unarchived: Budget::new(config.backup.retained_bytes_max),
             backpressure: Backpressure::default(),
-            disk_room: Arc::new(disk_room),
+            disk_budget: Arc::new(disk_space),
             volatile: Arc::new(volatile.map_err(system("read the markers of volatile replicas"))?),
             recovered: Mutex::new(recovered.groups),
             catalog: Arc::new(catalog),
@@ -334,14 +334,14 @@ impl Node {
             hubs: RwLock::default(),
             closed_hubs: Mutex::default(),
             changing_hubs: tokio::sync::Mutex::new(()),
-            looking_at_hubs: tokio::sync::RwLock::new(()),
+            hub_sync: tokio::sync::RwLock::new(()),
             hold_cursor: tokio::sync::Mutex::default(),
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
             outages: watch::Sender::default(),
             peer_handler,
             registry,
-            copies,
+            snapshots,
             known_services: watch::Sender::default(),
             place,
             config,
@@ -351,7 +351,7 @@ impl Node {
         node.gateway().set_replicas(Arc::clone(&node.peer_handler) as Arc<dyn FrameHandler>);
         node.leave_closed(&recovered.quarantined);
         node.mark_lost_replicas();
-        node.peer_handler.suspects.found(&recovered.remains);
+        node.peer_handler.corrupt_replicas.found(&recovered.remains);
         node.start_threads(log).map_err(system("start a thread"))?;
         node.note_destroyed(ended);
         node.open_catalog()?;

@@ -9,7 +9,7 @@ use partition::query;
 use super::Hub;
 
 /// Locks per query. The partition is blocked while it reads them.
-const LOCKS_AT_ONCE: usize = 1_000;
+const LOCKS_PER_QUERY: usize = 1_000;
 
 impl Hub {
     /// The locked entities, by partition and id: each partition's first thousand, plus those read before `late`
@@ -18,11 +18,11 @@ impl Hub {
         &self,
         late: fn() -> Late,
     ) -> Result<Vec<LockedEntity>, Unavailable> {
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for partition in self.partitions_shown() {
-            asked.push(self.locks_of(partition, late()));
+            requests.push(self.locks_of(partition, late()));
         }
-        Ok(futures_util::future::try_join_all(asked).await?.into_iter().flatten().collect())
+        Ok(futures_util::future::try_join_all(requests).await?.into_iter().flatten().collect())
     }
 
     async fn locks_of(
@@ -31,14 +31,14 @@ impl Hub {
         late: impl Future<Output = ()>,
     ) -> Result<Vec<LockedEntity>, Unavailable> {
         let mut late = std::pin::pin!(late);
-        let mut locks = self.query(partition, query::Locks { after: None, limit: LOCKS_AT_ONCE }).await?;
+        let mut locks = self.query(partition, query::Locks { after: None, limit: LOCKS_PER_QUERY }).await?;
         let mut read = locks.len();
-        while read >= LOCKS_AT_ONCE {
+        while read >= LOCKS_PER_QUERY {
             let after = locks.last().map(|last| last.entity.clone());
             let page = tokio::select! {
                 biased;
                 () = &mut late => break,
-                page = self.query(partition, query::Locks { after, limit: LOCKS_AT_ONCE }) => page?,
+                page = self.query(partition, query::Locks { after, limit: LOCKS_PER_QUERY }) => page?,
             };
             read = page.len();
             locks.extend(page);

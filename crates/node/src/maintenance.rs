@@ -62,9 +62,9 @@ impl Hub {
 
     /// Commits an operation in every partition. One that fails does not keep it from the others.
     pub async fn maintain_all(&self, operation: &Operation) -> Result<(), Unavailable> {
-        let asked =
+        let requests =
             self.partition_ids().map(|partition| self.ask_partition(partition, operation.clone().into()));
-        join_all(asked).await.into_iter().try_for_each(|reply| reply.map(drop))
+        join_all(requests).await.into_iter().try_for_each(|reply| reply.map(drop))
     }
 
     /// The signals of this node's replica of a partition.
@@ -86,7 +86,7 @@ impl Hub {
 impl Node {
     /// The hub that has this name according to the catalog. After a replacement, [`Self::known_hub`] may lag behind.
     pub async fn current_hub(&self, name: &str) -> Result<(HubView, Arc<Hub>), HubError> {
-        let _looking = self.looking_at_hubs.read().await;
+        let _guard = self.hub_sync.read().await;
         match self.catalog.unless_older(self.catalog.hubs()).await?.into_iter().find(|hub| hub.name == name) {
             Some(view) if view.deleted.is_some() => Err(HubError::Deleted(name.to_owned())),
             Some(view) => self.open_hub(&view).await.map(|hub| (view, hub)),
@@ -97,6 +97,6 @@ impl Node {
     /// Makes every node open and close its hubs as the catalog now lists them.
     pub fn refresh_hubs(&self) {
         self.catalog.announce_change();
-        self.catalog.hubs_in_doubt.notify_one();
+        self.catalog.hub_sync_needed.notify_one();
     }
 }

@@ -22,8 +22,8 @@ pub(super) struct Member {
 
 impl Member {
     /// Creates a handle without a local replica.
-    pub(super) fn new(route: Route, room: uploads::UploadBudget) -> Self {
-        Self { route, uploads: Arc::new(uploads::Uploads::new(room)), local: Arc::default() }
+    pub(super) fn new(route: Route, budget: uploads::UploadBudget) -> Self {
+        Self { route, uploads: Arc::new(uploads::Uploads::new(budget)), local: Arc::default() }
     }
 
     /// Attaches the local replica.

@@ -107,7 +107,8 @@ impl Node {
             }
             let failed = |why| HubError::Open(format!("partition {id} of {:?}", view.name), why);
             // A new replica would use the disk space reserved for running ones.
-            if !self.disk_room.look() && self.recovered_of(|group| group == (view.id, id)).is_empty() {
+            if !self.disk_budget.check_space() && self.recovered_of(|group| group == (view.id, id)).is_empty()
+            {
                 let path =
                     self.tables_path(group_key((view.id, id), view.lineage(), ReplicaSpec::first().replica));
                 return Err(failed(Halt::Tables(storage::Error::Full { path, bytes: 0 })));
@@ -206,10 +207,10 @@ impl Node {
         let address = self.next_address();
         self.registry.put(Arc::clone(&replica_handle), address.clone());
         let lead = Lead::new((hub, partition), address.clone(), Arc::clone(self.gateway()));
-        let outside = EffectExecutor {
+        let executor = EffectExecutor {
             partition,
             replica_handle: Arc::clone(&replica_handle),
-            copies: self.copies.clone(),
+            snapshots: self.snapshots.clone(),
             address: address.clone(),
             hub: links,
             log: self.log_of(hub),
@@ -217,13 +218,13 @@ impl Node {
             disk_short: self.disk_short(hub),
             metrics: Arc::clone(&self.metrics),
             riding: Vec::new(),
-            riding_vouch: false,
+            riding_needs_marker: false,
             riding_number: 0,
             written: 0,
             lead: Box::new(lead),
             follow: Arc::clone(&self.peer_handler.moved),
         };
-        address.adopt(core, outside);
+        address.adopt(core, executor);
         Ok(address)
     }
 
@@ -286,7 +287,7 @@ impl Node {
         let disk = self.disk_of(hub);
         // A replica whose log is corrupt has run before, and resyncs from its peers.
         let founding = match (replica_spec.founded, origin) {
-            _ if self.peer_handler.suspects.contains(key) => None,
+            _ if self.peer_handler.corrupt_replicas.contains(key) => None,
             (Some(founded), _) => is_founding(replica_spec, recovered().get(&key)).then_some(founded.index),
             (None, Some(origin)) => founding_index((origin, partition), replica_spec, recovered().get(&key)),
             (None, None) => None,
@@ -308,9 +309,9 @@ impl Node {
         let applied = tables.applied()?;
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let log = recovered().remove(&key);
-        let group = match self.peer_handler.suspects.take(key) {
+        let group = match self.peer_handler.corrupt_replicas.take(key) {
             // It is opened only once it is covered.
-            Some(suspect) => Group::open_blank(config, suspect)?,
+            Some(corrupt) => Group::open_wiped(config, corrupt)?,
             None => open_group(config, log, (&path, applied), founding)?,
         };
         Ok((group, tables))

@@ -61,7 +61,7 @@ pub(super) fn open_log(
     check_log_is_there(&**disk, data_dir)?;
     let noted = check_edition(&**disk, &dir, EDITION)?;
     let opened = Wal::open(Arc::clone(disk), &dir, options)?;
-    agreed.keep_in(Arc::clone(disk), Arc::clone(&platform.clock), dir, noted);
+    agreed.persist_in(Arc::clone(disk), Arc::clone(&platform.clock), dir, noted);
     Ok(opened)
 }
 

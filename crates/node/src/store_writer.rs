@@ -27,14 +27,14 @@ pub(super) fn run(
     mailbox: &Mailbox<StoreJob>,
     metrics: &LogMetrics,
     mut scrubber: Scrubber,
-    (clock, calm): (&dyn Clock, fn()),
+    (clock, on_idle): (&dyn Clock, fn()),
 ) {
     let mut jobs = Vec::new();
     let mut open: Vec<(Weak<Tables>, Gauge)> = Vec::new();
     let mut look_at = clock.monotonic() + REST_AFTER;
     loop {
         let wake_at = look_at.min(scrubber.step(clock));
-        mailbox.receive_calmly(&mut jobs, || Some(wake_at.saturating_sub(clock.monotonic())), calm);
+        mailbox.receive_with_idle(&mut jobs, || Some(wake_at.saturating_sub(clock.monotonic())), on_idle);
         if clock.monotonic() >= look_at {
             open.retain(|(tables, is_short)| {
                 tables.upgrade().is_some_and(|tables| rests(&tables, is_short.get() != 0))

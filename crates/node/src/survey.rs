@@ -20,35 +20,28 @@ pub(super) struct Survey<Q, A> {
 impl<Q: 'static, A: Send + 'static> Survey<Q, A> {
     /// Answers other nodes. Never returns.
     pub(super) async fn serve(&self, node: &Node) {
-        self.call.serve(node.gateway(), |question| std::future::ready((self.answer)(node, &question))).await;
+        self.call.serve(node.gateway(), |query| std::future::ready((self.answer)(node, &query))).await;
     }
 
     /// Asks another node. `None` if it is late, or if the cluster version does not allow the call yet.
-    pub(super) async fn ask(
-        &self,
-        gateway: &Gateway,
-        to: NodeId,
-        question: &Q,
-        within: Duration,
-    ) -> Option<A> {
+    pub(super) async fn ask(&self, gateway: &Gateway, to: NodeId, query: &Q, within: Duration) -> Option<A> {
         if gateway.agreed().edition() < FOLLOW_WORKERS_SINCE {
             return None;
         }
-        self.call.call(gateway, to, question, within).await
+        self.call.call(gateway, to, query, within).await
     }
 
     /// Asks this node and every connected one.
     pub(super) async fn ask_all(
         &self,
         node: &Node,
-        question: &Q,
+        query: &Q,
         within: Duration,
     ) -> BTreeMap<NodeId, Option<A>> {
         let others = node.peer_handler.connected().into_iter();
-        let calls =
-            others.map(|to| async move { (to, self.ask(node.gateway(), to, question, within).await) });
+        let calls = others.map(|to| async move { (to, self.ask(node.gateway(), to, query, within).await) });
         let mut answers = BTreeMap::from_iter(join_all(calls).await);
-        answers.insert(node.gateway().me(), Some((self.answer)(node, question)));
+        answers.insert(node.gateway().me(), Some((self.answer)(node, query)));
         answers
     }
 }

@@ -18,26 +18,31 @@ use super::{Node, store_writer};
 impl Node {
     pub(super) fn start_threads(&mut self, log: Wal) -> std::io::Result<()> {
         let (shared_log, store_jobs) = (self.log.clone(), self.stores.clone());
-        let (store_metrics, calm) = (self.metrics.log.clone(), self.platform.calm);
+        let (store_metrics, on_idle) = (self.metrics.log.clone(), self.platform.calm);
         let clock = Arc::clone(&self.platform.clock);
         let interval = self.config.storage.scrub_interval;
         let scrubber =
             Scrubber::new(self.registry.clone(), store_metrics.clone(), interval, clock.monotonic());
         shared_log.open(log, self.metrics.log.clone(), Arc::clone(&self.platform.clock));
         let mut threads = vec![
-            begin("outlast-log", move || log_writer::run(&shared_log, calm))?,
+            begin("outlast-log", move || log_writer::run(&shared_log, on_idle))?,
             begin("outlast-tables", move || {
-                store_writer::run(&store_jobs, &store_metrics, scrubber, (&*clock, calm));
+                store_writer::run(&store_jobs, &store_metrics, scrubber, (&*clock, on_idle));
             })?,
         ];
         if self.is_one_of_several() {
             let (clock, received) =
                 (Arc::clone(&self.platform.clock), self.metrics.partitions.copied_bytes.clone());
-            let room = self.peer_handler.room.clone();
-            let copies =
-                SnapshotTransfers::new(self.copies.clone(), self.registry.clone(), room, clock, received);
+            let shortages = self.peer_handler.shortages.clone();
+            let copies = SnapshotTransfers::new(
+                self.snapshots.clone(),
+                self.registry.clone(),
+                shortages,
+                clock,
+                received,
+            );
             let work = move || {
-                platform::real::give_way();
+                platform::real::lower_priority();
                 copies.run();
             };
             threads.push(begin("outlast-copies", work)?);
@@ -47,7 +52,8 @@ impl Node {
             let agreed = self.peer_handler.leasing.agreed.clone();
             let runner_handle = RunnerHandle::new(Runner::new(Arc::clone(&clock), agreed));
             self.runners.push(runner_handle.clone());
-            threads.push(begin(&format!("outlast-run-{number}"), move || runner_handle.run(&*clock, calm))?);
+            threads
+                .push(begin(&format!("outlast-run-{number}"), move || runner_handle.run(&*clock, on_idle))?);
         }
         self.threads = Mutex::new(threads);
         Ok(())
@@ -95,7 +101,7 @@ mod tests {
         const IS_CHILD: &str = "OUTLAST_TEST_PANICS";
         if std::env::var_os(IS_CHILD).is_some() {
             let thread = super::begin("outlast-test", || panic!("a bug")).expect("a thread");
-            thread.join().expect("nobody comes here");
+            thread.join().expect("this is never reached");
         }
         let mut child = Command::new(std::env::current_exe().expect("this program"));
         child.args(["--exact", "node::threads::tests::a_thread_that_panics_ends_the_process"]);

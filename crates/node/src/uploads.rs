@@ -11,7 +11,7 @@ use engine::partition::command::{Command, StorePayload};
 use engine::partition::effect::{Refusal, Reply};
 use partition::mailbox::Admission;
 use partition::messages::{Outcome, Request, Unavailable};
-use partition::payloads::{Apart, Payload};
+use partition::payloads::{Payload, PayloadThresholds};
 use peers::hold;
 use peers::route::Answered;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::Member;
 
 /// Maximum concurrent uploads per partition.
-const AT_ONCE: usize = 4;
+const CONCURRENCY_MAX: usize = 4;
 /// Upload attempts before the caller is asked to retry.
 const TRIES: u32 = 3;
 
@@ -52,17 +52,17 @@ impl UploadBudget {
 /// Sends commands with large payloads to one partition.
 #[derive(Debug)]
 pub(super) struct Uploads {
-    room: UploadBudget,
+    budget: UploadBudget,
     places: Semaphore,
-    apart: Apart,
+    apart: PayloadThresholds,
 }
 
 impl Uploads {
-    pub(super) fn new(room: UploadBudget) -> Self {
-        Self { room, places: Semaphore::new(AT_ONCE), apart: Apart::default() }
+    pub(super) fn new(budget: UploadBudget) -> Self {
+        Self { budget, places: Semaphore::new(CONCURRENCY_MAX), apart: PayloadThresholds::default() }
     }
 
-    pub(super) fn apart(&self) -> Apart {
+    pub(super) fn apart(&self) -> PayloadThresholds {
         self.apart
     }
 
@@ -74,23 +74,23 @@ impl Uploads {
         (payloads, command): (&[Payload], Command),
         answered: Option<Answered<'_>>,
     ) -> Result<Reply, Unavailable> {
-        let _room = self.room.enter(payloads)?;
+        let _permit = self.budget.enter(payloads)?;
         // Waiters hold shared budget, and without a leader every upload waits.
         let place = tokio::time::timeout_at(hold::until(), self.places.acquire());
         let _place = place.await.map_err(|_| Unavailable::Overloaded)?;
         for attempt in 0..TRIES {
             // Extend the expiry: on a slow link the first part may have expired before the last arrived.
-            let apart = Apart { keep: self.apart.keep * 4_u32.pow(attempt), ..self.apart };
+            let apart = PayloadThresholds { keep: self.apart.keep * 4_u32.pow(attempt), ..self.apart };
             let mut last = None;
-            let (mut whole, mut told) = (true, 0);
+            let (mut whole, mut delivered) = (true, 0);
             for part in payloads.iter().flat_map(|payload| payload.parts(apart)) {
                 let Some(part) = last.replace(part) else { continue };
-                told += part.part.len().max(SHORT_BYTES);
-                if told < apart.part_bytes {
-                    member.route.tell(request(part.into()));
+                delivered += part.part.len().max(SHORT_BYTES);
+                if delivered < apart.part_bytes {
+                    member.route.send_one_way(request(part.into()));
                     continue;
                 }
-                (whole, told) = (store(member, admission, part).await?, 0);
+                (whole, delivered) = (store(member, admission, part).await?, 0);
                 if !whole {
                     break;
                 }
@@ -99,7 +99,7 @@ impl Uploads {
                 continue;
             }
             // No need to wait for the last part: a command with missing payloads is refused.
-            last.into_iter().for_each(|part| member.route.tell(request(part.into())));
+            last.into_iter().for_each(|part| member.route.send_one_way(request(part.into())));
             match member
                 .route
                 .ask(admission, request(command.clone()), answered)
@@ -138,13 +138,13 @@ mod tests {
 
     #[test]
     fn uploads_are_limited_by_the_nodes_memory_budget() {
-        let room = UploadBudget(Arc::new(Semaphore::new(300)));
+        let budget = UploadBudget(Arc::new(Semaphore::new(300)));
         let input = Some("x".repeat(200 * KIB));
         let mut command = Command::RaiseEvent(RaiseEvent { input, ..RaiseEvent::default() });
-        let payloads = take_out(&mut command, Apart::default());
-        let first = room.enter(&payloads).expect("there is room");
-        assert!(matches!(room.enter(&payloads), Err(Unavailable::Overloaded)));
+        let payloads = take_out(&mut command, PayloadThresholds::default());
+        let first = budget.enter(&payloads).expect("there is room");
+        assert!(matches!(budget.enter(&payloads), Err(Unavailable::Overloaded)));
         drop(first);
-        assert!(room.enter(&payloads).is_ok());
+        assert!(budget.enter(&payloads).is_ok());
     }
 }

@@ -117,7 +117,7 @@ fn merge_by<T, K: Ord>(all: &mut Vec<T>, more: Vec<T>, key: impl Fn(&T) -> K, co
 impl WorkReport {
     fn local(hub: &Hub, now: Duration) -> Self {
         let (dispatch, lease) = (hub.dispatch(), hub.lease().borrow().clone());
-        let (mut untaken, mut abandoned) = (dispatch.queues(), dispatch.given_back(ABANDONED_MIN));
+        let (mut untaken, mut abandoned) = (dispatch.queues(), dispatch.abandoned_items(ABANDONED_MIN));
         untaken.retain(|queue| !queue.taken);
         untaken.sort_by_key(|queue| Reverse(queue.waiting));
         untaken.truncate(NAMES_MAX);
@@ -125,7 +125,7 @@ impl WorkReport {
         abandoned.truncate(NAMES_MAX);
         Self {
             workers: dispatch.parties().into_iter().collect(),
-            refused: hub.strangers().lately(now),
+            refused: hub.other_app_workers().lately(now),
             untaken,
             abandoned,
             gaps: lease.map(|lease| dispatch.standby_gaps(&lease)).unwrap_or_default(),
@@ -233,10 +233,10 @@ impl Hub {
             let leader = self.route(instance.partition(self.partitions())).and_then(|route| route.is_at());
             by_leader.entry(leader).or_default().push(instance.as_str().to_owned());
         }
-        let asked = by_leader.into_iter().map(|(leader, ids)| async move {
+        let requests = by_leader.into_iter().map(|(leader, ids)| async move {
             let Some(leader) = leader else { return local_items(self, &ids) };
             INSTANCES.ask(&self.gateway, leader, &(self.id.0, ids), ANSWER_WAIT).await.unwrap_or_default()
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 }

@@ -45,15 +45,15 @@ impl Wake for Bell {
 
 /// Like [`poll_fn`], but repeats `round` immediately if it is woken while it runs.
 pub fn in_rounds<T>(mut round: impl FnMut(&mut Context<'_>) -> Poll<T>) -> impl Future<Output = T> {
-    let bell = Arc::new(Bell::default());
-    let waker = Waker::from(Arc::clone(&bell));
+    let notifier = Arc::new(Bell::default());
+    let waker = Waker::from(Arc::clone(&notifier));
     poll_fn(move |context| {
         for _ in 0..ROUNDS_MAX {
-            *bell.task() = Task::Runs;
+            *notifier.task() = Task::Runs;
             if let Poll::Ready(outcome) = round(&mut Context::from_waker(&waker)) {
                 return Poll::Ready(outcome);
             }
-            let mut task = bell.task();
+            let mut task = notifier.task();
             if let Task::Runs = *task {
                 *task = Task::Waits(context.waker().clone());
                 return Poll::Pending;

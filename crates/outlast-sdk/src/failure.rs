@@ -409,8 +409,8 @@ mod tests {
     fn field_wider_than_64_bits_round_trips() {
         let wei = u128::from(u64::MAX) + 2;
         let sent = Failure::new("Short", "").with_field("one", &Some(wei)).with_field("many", &[1, wei]);
-        let came = Failure::from_wire(Some(sent.into_wire()));
-        assert_eq!((came.field("one"), came.field("many")), (Some(Some(wei)), Some([1, wei])));
+        let received = Failure::from_wire(Some(sent.into_wire()));
+        assert_eq!((received.field("one"), received.field("many")), (Some(Some(wei)), Some([1, wei])));
     }
 
     #[test]

@@ -65,11 +65,11 @@ pub enum WorkerEvent<'a> {
     },
 }
 
-type Tell = dyn Fn(&WorkerEvent<'_>) + Send + Sync;
+type EventCallback = dyn Fn(&WorkerEvent<'_>) + Send + Sync;
 
 /// The optional event callback.
 #[derive(Clone, Default)]
-pub(crate) struct Observer(Option<Arc<Tell>>);
+pub(crate) struct Observer(Option<Arc<EventCallback>>);
 
 impl fmt::Debug for Observer {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -78,13 +78,13 @@ impl fmt::Debug for Observer {
 }
 
 impl Observer {
-    pub(crate) fn new(tell: impl Fn(&WorkerEvent<'_>) + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(tell)))
+    pub(crate) fn new(observer: impl Fn(&WorkerEvent<'_>) + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(observer)))
     }
 
-    pub(crate) fn tell(&self, event: &WorkerEvent<'_>) {
-        let Some(tell) = &self.0 else { return };
-        if std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| tell(event))).is_err() {
+    pub(crate) fn emit(&self, event: &WorkerEvent<'_>) {
+        let Some(observer) = &self.0 else { return };
+        if std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| observer(event))).is_err() {
             tracing::warn!("on_event callback panicked; the worker keeps running");
         }
     }
@@ -100,7 +100,7 @@ impl Observer {
         }
         let (begun, replayed) = (Instant::now(), request.past_events.len());
         let answer = run(request);
-        self.tell(&WorkerEvent::TurnDone {
+        self.emit(&WorkerEvent::TurnDone {
             instance_id: &answer.instance_id,
             replayed,
             actions: answer.actions.len(),
@@ -116,7 +116,7 @@ impl Observer {
 
     pub(crate) fn activity_done(&self, started: Option<(String, Instant)>, failed: bool) {
         if let Some((name, begun)) = started {
-            self.tell(&WorkerEvent::ActivityDone { name: &name, took: begun.elapsed(), failed });
+            self.emit(&WorkerEvent::ActivityDone { name: &name, took: begun.elapsed(), failed });
         }
     }
 
@@ -129,7 +129,7 @@ impl Observer {
         let begun = Instant::now();
         let answer = running.await;
         let operations = answer.results.len();
-        self.tell(&WorkerEvent::BatchDone { name, operations, took: begun.elapsed() });
+        self.emit(&WorkerEvent::BatchDone { name, operations, took: begun.elapsed() });
         answer
     }
 }

@@ -164,12 +164,12 @@ fn batch(state: Option<&str>, operations: &[(&str, &str)]) -> Batch {
     })
 }
 
-fn told(result: &pb::EntityBatchResult) -> Vec<String> {
-    let told = |result: &pb::OperationResult| match result.result_type.clone().unwrap() {
+fn format_results(result: &pb::EntityBatchResult) -> Vec<String> {
+    let describe = |result: &pb::OperationResult| match result.result_type.clone().unwrap() {
         pb::operation_result::ResultType::Success(success) => success.result.unwrap(),
         pb::operation_result::ResultType::Failure(failure) => failure.failure_details.unwrap().error_type,
     };
-    result.results.iter().map(told).collect()
+    result.results.iter().map(describe).collect()
 }
 
 #[tokio::test]
@@ -185,7 +185,7 @@ async fn operations_run_in_order_and_failed_ones_are_rolled_back() {
     ];
     let result = batch::run::<Stock>(batch(None, &operations), Resources::default()).await;
     let expected = ["5", "3", "OutOfStock", "Panic", "4", "NoSuchOperation", "Serialization"];
-    assert_eq!(told(&result), expected);
+    assert_eq!(format_results(&result), expected);
     assert_eq!(result.entity_state.as_deref(), Some("{\"left\":4}"));
     assert_eq!(result.actions.len(), 2, "a signal and a start of the one that succeeded");
     assert_eq!(result.operation_infos.len(), 7);
@@ -194,7 +194,7 @@ async fn operations_run_in_order_and_failed_ones_are_rolled_back() {
 #[tokio::test]
 async fn raw_identifier_has_a_plain_name_on_the_wire() {
     let used = batch(Some("{\"left\":4}"), &[("use", "null")]);
-    assert_eq!(told(&batch::run::<Stock>(used, Resources::default()).await), ["3"]);
+    assert_eq!(format_results(&batch::run::<Stock>(used, Resources::default()).await), ["3"]);
     let card = Failure::new("Bank::Card", "").property("type", "debit");
     assert_eq!(Bank::from(card), Bank::Card { r#type: "debit".to_owned() });
 }
@@ -233,7 +233,7 @@ impl Pot {
 async fn operation_that_leaves_an_undeserializable_state_fails() {
     let operations = batch(Some("{\"share\":8.0}"), &[("split", "0"), ("fly", "1"), ("split", "2")]);
     let result = batch::run::<Pot>(operations, Resources::default()).await;
-    assert_eq!(told(&result), ["Serialization", "NoSuchOperation", "4.0"]);
+    assert_eq!(format_results(&result), ["Serialization", "NoSuchOperation", "4.0"]);
     assert_eq!(result.entity_state.as_deref(), Some("{\"share\":4.0}"));
 }
 
@@ -256,7 +256,7 @@ impl Purse {
 async fn operation_returning_a_result_alias_fails_and_is_rolled_back() {
     let operations = batch(Some("{\"cents\":8}"), &[("spend", "9"), ("spend", "3")]);
     let result = batch::run::<Purse>(operations, Resources::default()).await;
-    assert_eq!(told(&result), ["BankBusy", "5"]);
+    assert_eq!(format_results(&result), ["BankBusy", "5"]);
     let _: fn(Context) -> crate::EntityCall<i64, Bank> = |ctx| ctx.entity::<Purse>("ann").spend(1);
 }
 
@@ -267,8 +267,8 @@ async fn observer_receives_turn_activity_and_batch_events() {
     use crate::observe::{Observer, WorkerEvent};
     use crate::registry::Registry;
 
-    let told: Arc<Mutex<Vec<String>>> = Arc::default();
-    let listener = Arc::clone(&told);
+    let recorded: Arc<Mutex<Vec<String>>> = Arc::default();
+    let listener = Arc::clone(&recorded);
     let observer = Observer::new(move |event| {
         let line = match event {
             WorkerEvent::TurnDone { instance_id, replayed, actions, .. } => {
@@ -286,5 +286,5 @@ async fn observer_receives_turn_activity_and_batch_events() {
         .turn(pb::OrchestratorRequest { instance_id: "i".to_owned(), ..Default::default() }, String::new());
     registry.batch(batch(None, &[("add", "5"), ("add", "6")])).await;
     registry.observer.activity_done(registry.observer.activity_started("charge"), true);
-    assert_eq!(*told.lock().unwrap(), ["turn i 0 1", "batch shelf 2", "activity charge true"]);
+    assert_eq!(*recorded.lock().unwrap(), ["turn i 0 1", "batch shelf 2", "activity charge true"]);
 }

@@ -53,11 +53,11 @@ pub enum Delivery {
         waiting: Waiting<Outcomes>,
     },
     /// A read.
-    Question {
+    Query {
         /// The partition's runner slot.
         slot: u64,
         /// The query to evaluate.
-        question: Box<Query>,
+        query: Box<Query>,
         /// Receives the answer.
         waiting: Waiting<QueryResult>,
     },
@@ -82,7 +82,7 @@ pub enum Delivery {
         /// Its slot, unique in this runner.
         slot: u64,
         /// The partition.
-        resident: Box<(Partition, EffectExecutor)>,
+        replica: Box<(Partition, EffectExecutor)>,
     },
     /// Stops running a partition. The checkpoint thread reports the outcome of its last checkpoint, if any.
     Release {
@@ -123,7 +123,7 @@ impl Delivery {
             Self::Ask { slot, request, .. } => request.raises().is_none().then_some(MailFlow::Work(*slot)),
             Self::Event { slot, event } => event.can_wait().then_some(MailFlow::Work(*slot)),
             Self::AskAll { slot, .. } | Self::Claim { slot, .. } => Some(MailFlow::Work(*slot)),
-            Self::Question { slot, .. } => Some(MailFlow::Reads(*slot)),
+            Self::Query { slot, .. } => Some(MailFlow::Reads(*slot)),
             Self::Compare { .. }
             | Self::Visit { .. }
             | Self::Adopt { .. }
@@ -143,14 +143,14 @@ pub struct Waiting<T> {
 #[derive(Debug)]
 enum To<T> {
     Here(oneshot::Sender<Result<T, Unavailable>>),
-    Elsewhere(Box<dyn Tells<T>>),
+    Elsewhere(Box<dyn RemoteReplier<T>>),
 }
 
 /// Replies to a remote caller. Called from runner threads, so it must only enqueue. Dropping it
 /// reports an unknown outcome.
-pub trait Tells<T>: Send + std::fmt::Debug {
+pub trait RemoteReplier<T>: Send + std::fmt::Debug {
     /// Sends the outcome.
-    fn tell(self: Box<Self>, outcome: Result<T, Unavailable>);
+    fn respond(self: Box<Self>, outcome: Result<T, Unavailable>);
 }
 
 impl<T> Waiting<T> {
@@ -161,15 +161,15 @@ impl<T> Waiting<T> {
     }
 
     /// A waiter for a remote caller.
-    pub fn elsewhere(admitted: Admitted, caller: Box<dyn Tells<T>>) -> Self {
+    pub fn elsewhere(admitted: Admitted, caller: Box<dyn RemoteReplier<T>>) -> Self {
         Self { to: To::Elsewhere(caller), _admitted: admitted }
     }
 
-    pub(super) fn tell(self, outcome: Result<T, Unavailable>) {
+    pub(super) fn respond(self, outcome: Result<T, Unavailable>) {
         match self.to {
             // The caller may have gone.
             To::Here(answer) => drop(answer.send(outcome)),
-            To::Elsewhere(caller) => caller.tell(outcome),
+            To::Elsewhere(caller) => caller.respond(outcome),
         }
     }
 }
@@ -205,8 +205,8 @@ impl Address {
     }
 
     /// Submits a query.
-    pub fn question(&self, question: Box<Query>, waiting: Waiting<QueryResult>) {
-        self.runner_handle.post(Delivery::Question { slot: self.slot, question, waiting });
+    pub fn submit_query(&self, query: Box<Query>, waiting: Waiting<QueryResult>) {
+        self.runner_handle.post(Delivery::Query { slot: self.slot, query, waiting });
     }
 
     /// Claims offered work for a worker that is free now.
@@ -223,9 +223,9 @@ impl Address {
     }
 
     /// Hands a partition over to the runner.
-    pub fn adopt(&self, partition: Partition, outside: EffectExecutor) {
-        let resident = Box::new((partition, outside));
-        self.runner_handle.post(Delivery::Adopt { slot: self.slot, resident });
+    pub fn adopt(&self, partition: Partition, executor: EffectExecutor) {
+        let hosted = Box::new((partition, executor));
+        self.runner_handle.post(Delivery::Adopt { slot: self.slot, replica: hosted });
     }
 
     /// Takes a partition away from the runner.

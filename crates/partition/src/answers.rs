@@ -126,8 +126,8 @@ impl Partition {
                 QueryResult::Collections(Box::new(self.see(|rows| collections::read(rows, read, now))?))
             }
             Query::Singleton { name } => QueryResult::Singleton(self.singleton(name)?),
-            Query::Fitness(asked) => QueryResult::Fitness(self.fitness(asked)?),
-            Query::Meta => QueryResult::Meta(self.told_meta()?),
+            Query::Fitness(query) => QueryResult::Fitness(self.worker_coverage(query)?),
+            Query::Meta => QueryResult::Meta(self.reported_meta()?),
             // All of them: a node removes the data of a hub that is not listed.
             Query::Hubs => QueryResult::Hubs(self.see(|rows| catalog::list(rows, None, usize::MAX))?),
             Query::Nodes => {
@@ -181,7 +181,7 @@ impl Partition {
     }
 
     /// The catalog records its applied position in a separate row.
-    fn told_meta(&mut self) -> Result<view::Meta, Halt> {
+    fn reported_meta(&mut self) -> Result<view::Meta, Halt> {
         let meta = self.see(view::meta)?;
         match self.machine {
             Machine::Catalog => {
@@ -203,14 +203,14 @@ impl Partition {
         self.see(|rows| catalog::lease(rows, hub))
     }
 
-    fn fitness(&mut self, asked: &WorkerCoverage) -> Result<WorkerCoverage, Halt> {
-        let there = asked.replicas.iter().filter_map(|id| self.group.behind(ReplicaId(*id)));
+    fn worker_coverage(&mut self, query: &WorkerCoverage) -> Result<WorkerCoverage, Halt> {
+        let there = query.replicas.iter().filter_map(|id| self.group.behind(ReplicaId(*id)));
         let behind = there.min();
-        let limit = usize::try_from(asked.open_max).unwrap_or(0);
+        let limit = usize::try_from(query.open_max).unwrap_or(0);
         let counted = (limit > 0).then(|| self.see(|rows| view::open_work(rows, limit)));
         let committed = Some(self.committed().into());
-        let size = asked.size.as_ref().map(|check| self.measure(check)).transpose()?;
-        Ok(WorkerCoverage { behind, open: counted.transpose()?, committed, size, ..asked.clone() })
+        let size = query.size.as_ref().map(|check| self.measure(check)).transpose()?;
+        Ok(WorkerCoverage { behind, open: counted.transpose()?, committed, size, ..query.clone() })
     }
 
     fn measure(&mut self, check: &SizeCheck) -> Result<SizeCheck, Halt> {
@@ -256,9 +256,14 @@ impl Partition {
         let others = || members.members().into_iter().filter(|member| *member != self.group.replica());
         let lags = others().filter_map(|member| Some((member.0, self.group.behind(member)?)));
         let lags = lags.chain([(self.group.replica().0, 0)]).collect();
-        let unheard =
-            others().filter(|member| !self.group.has_heard(*member)).map(|member| member.0).collect();
-        QueryResult::Members((members, ReplicationProgress { lags, unheard, position: self.position() }))
+        let unreachable = others()
+            .filter(|member| !self.group.is_recently_active(*member))
+            .map(|member| member.0)
+            .collect();
+        QueryResult::Members((
+            members,
+            ReplicationProgress { lags, unresponsive: unreachable, position: self.position() },
+        ))
     }
 
     /// Like [`Self::meta`], but cheaper: the digest may be stale.

@@ -225,7 +225,7 @@ mod tests {
         for wall in [NOW + HOUR, NOW - HOUR] {
             let (clock, agreed, mut stamps) = clocks(wall);
             assert_eq!(agreed.error(&*clock), Some((HOUR, wall > NOW)));
-            assert_eq!(stamps.now(), timestamp(wall), "not before it is told to");
+            assert_eq!(stamps.now(), timestamp(wall), "not before it is requested");
             assert!(stamps.correct());
             assert_eq!(stamps.now(), timestamp(NOW));
             clock.advance(HOUR);

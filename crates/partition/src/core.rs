@@ -65,20 +65,20 @@ pub struct Partition {
     /// The desired membership, if known.
     pub(super) wanted_members: Option<MembersWanted>,
     /// The hub's owner, as last known to this node.
-    pub(super) owner_heard: Option<Owner>,
+    pub(super) known_owner: Option<Owner>,
     /// State digests in index order, reported to the other replicas once their entries commit.
     pub(super) sums: VecDeque<Sum>,
     /// When the rows were last known to be current, for stale reads on a follower.
     pub(super) freshness: Freshness,
     /// A received snapshot, until it is installed.
-    pub(super) brought: Option<Arc<Tables>>,
+    pub(super) staged_snapshot: Option<Arc<Tables>>,
     /// The last output submitted to the WAL, and the last durable one.
     written: u64,
     persisted: u64,
     /// The last urgent output. New proposals are batched until it is durable or a tick passes.
     pub(super) awaited: u64,
     /// Set while the Raft driver has proposals whose output was not taken yet. It is taken once per batch.
-    asked: Option<Haste>,
+    asked: Option<Urgency>,
     /// Worker results that are proposed together, before any other event is handled.
     pub(super) joined: Joined,
     /// The write deadline of records that were deferred to share a commit.
@@ -92,10 +92,10 @@ pub struct Partition {
     /// Log time and node time. All other times here are log time.
     pub(super) time: LogTime,
     pub(super) node_time: Timestamp,
-    pub(super) room: LogSpace,
+    pub(super) log_space: LogSpace,
     pub(super) is_stalled: bool,
-    /// Remaining ticks during which it sends nothing; see [`Event::StepAside`].
-    pub(super) aside_ticks: u32,
+    /// Remaining ticks during which it sends nothing; see [`Event::PauseLeader`].
+    pub(super) pause_ticks: u32,
     pub(super) halted: Option<String>,
     /// Rows read from the tables and not yet reported.
     pub(super) rows_read: u64,
@@ -103,7 +103,7 @@ pub struct Partition {
 
 /// Whether new records start a commit of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Haste {
+enum Urgency {
     /// The records are urgent.
     Now,
     /// Their effects will soon cause a commit, which they share.
@@ -225,10 +225,10 @@ impl Partition {
             storing: Storing::Idle,
             wanted: 0,
             wanted_members: None,
-            owner_heard: None,
+            known_owner: None,
             sums: VecDeque::new(),
             freshness: Freshness::default(),
-            brought: None,
+            staged_snapshot: None,
             written: 0,
             persisted: 0,
             awaited: 0,
@@ -240,9 +240,9 @@ impl Partition {
             last_at: Timestamp::ZERO,
             time: LogTime::default(),
             node_time: Timestamp::ZERO,
-            room: LogSpace::Enough,
+            log_space: LogSpace::Enough,
             is_stalled: false,
-            aside_ticks: 0,
+            pause_ticks: 0,
             halted: None,
             rows_read: 0,
         })
@@ -258,9 +258,9 @@ impl Partition {
             // The log's offset from the wrong time does not apply to the corrected one.
             self.time = LogTime::default();
         }
-        let now = self.look_at_time(now);
-        let office = self.keep_office(Some(&event), now, outputs);
-        if let Err(halt) = office.and_then(|()| self.in_its_turn(event, now, outputs)) {
+        let now = self.observe_time(now);
+        let leadership = self.update_leadership(Some(&event), now, outputs);
+        if let Err(halt) = leadership.and_then(|()| self.in_its_turn(event, now, outputs)) {
             self.halt(halt, outputs);
         }
     }
@@ -271,9 +271,9 @@ impl Partition {
         if self.halted.is_some() {
             return;
         }
-        let (node_time, now) = (now, self.look_at_time(now));
-        let office = self.keep_office(None, now, outputs);
-        if let Err(halt) = office.and_then(|()| self.on_settle(now, outputs)) {
+        let (node_time, now) = (now, self.observe_time(now));
+        let leadership = self.update_leadership(None, now, outputs);
+        if let Err(halt) = leadership.and_then(|()| self.on_settle(now, outputs)) {
             self.halt(halt, outputs);
         }
         outputs.wake_at = outputs.wake_at.map(|at| self.time.reaches(at, node_time));
@@ -299,7 +299,7 @@ impl Partition {
         if self.group.is_lone_voter() { demand } else { Demand::default() }
     }
 
-    fn look_at_time(&mut self, now: Timestamp) -> Timestamp {
+    fn observe_time(&mut self, now: Timestamp) -> Timestamp {
         self.node_time = now;
         self.time.at(now)
     }
@@ -340,60 +340,60 @@ impl Partition {
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        if !matches!(event, Event::Asked { .. }) {
+        if !matches!(event, Event::Command { .. }) {
             self.propose_joined(now, outputs)?;
         }
         match event {
-            Event::Asked { request, ticket, is_joinable } => {
+            Event::Command { request, ticket, is_joinable } => {
                 request.add_to(&mut self.demand, now);
-                let rides = request.may_ride(self.tuning.activities) && self.asked != Some(Haste::Now);
-                self.asked = Some(if rides { Haste::Rides } else { Haste::Now });
-                return self.on_asked((*request, is_joinable), ticket, now, outputs);
+                let can_defer = request.may_ride(self.tuning.activities) && self.asked != Some(Urgency::Now);
+                self.asked = Some(if can_defer { Urgency::Rides } else { Urgency::Now });
+                return self.on_command((*request, is_joinable), ticket, now, outputs);
             }
-            Event::Questioned { question, ticket } => {
-                self.asked.get_or_insert(Haste::Rides);
-                return self.on_questioned(&question, ticket, outputs);
+            Event::Query { query, ticket } => {
+                self.asked.get_or_insert(Urgency::Rides);
+                return self.on_query(&query, ticket, outputs);
             }
             other => {
                 self.advance_asked(now, outputs)?;
-                let brings_on = self.brings_members_on(&other);
-                self.on_told(other, now, outputs)?;
-                if brings_on {
+                let advances_members = self.brings_members_on(&other);
+                self.on_notification(other, now, outputs)?;
+                if advances_members {
                     self.seek_members()?;
-                    self.look_behind(outputs);
+                    self.check_lagging_replicas(outputs);
                 }
                 self.advance_asked(now, outputs)?;
             }
         }
-        self.advance(Haste::Now, now, outputs)
+        self.advance(Urgency::Now, now, outputs)
     }
 
-    fn on_told(&mut self, event: Event, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+    fn on_notification(&mut self, event: Event, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         match event {
             Event::Received { from, bytes } => {
                 self.feed(replication::Input::Message { from: ReplicaId(from), bytes })?;
             }
             Event::Ticked(at) => {
                 self.awaited = 0;
-                self.tick_aside();
-                self.tick_heirs();
-                if !self.gives_way() && !self.listens_in_vain() {
+                self.tick_pause();
+                self.tick_transferees();
+                if !self.should_transfer_leadership() && !self.is_unreachable_by_leader() {
                     self.feed(replication::Input::Tick)?;
                 }
-                self.ask_how_far(at, now)?;
+                self.request_commit_index(at, now)?;
             }
-            Event::Stirred => self.feed(replication::Input::Stir)?,
+            Event::PeerChanged => self.feed(replication::Input::Wake)?,
             Event::TimeSet => {
                 // Deadlines are recomputed in the new time when leadership resumes.
-                self.leave_office(outputs);
+                self.suspend_leadership(outputs);
                 self.ride_until = self.ride_until.map(|_| now);
                 self.dirty_since = self.dirty_since.map(|_| now);
             }
-            Event::Wanted(wanted) => self.on_wanted(wanted),
+            Event::DesiredMembers(wanted) => self.on_wanted(wanted),
             Event::OwnedBy(owner) => self.on_owned_by(&owner, now, outputs)?,
             Event::HandOver { to } => self.on_hand_over(&to)?,
-            Event::StepAside => self.step_aside()?,
-            Event::Brought { tables, members } => self.on_brought(tables, members)?,
+            Event::PauseLeader => self.pause_leader()?,
+            Event::SnapshotStaged { tables, members } => self.on_snapshot_staged(tables, members)?,
             Event::Persisted { number } => {
                 self.persisted = self.persisted.max(number);
                 self.feed(replication::Input::Persisted { number })?;
@@ -412,7 +412,7 @@ impl Partition {
             }
             Event::Failed { why } => return Err(Halt::Storage(why)),
             Event::Damaged { why } => return Err(Halt::Damaged(why)),
-            Event::Woke | Event::Asked { .. } | Event::Questioned { .. } => {}
+            Event::Woke | Event::Command { .. } | Event::Query { .. } => {}
         }
         Ok(())
     }
@@ -427,12 +427,12 @@ impl Partition {
 
     /// Advances the Raft driver if there are new proposals.
     fn advance_asked(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
-        let haste = if self.gathers() { None } else { self.asked.take() };
-        haste.map_or(Ok(()), |haste| self.advance(haste, now, outputs))
+        let urgency = if self.gathers() { None } else { self.asked.take() };
+        urgency.map_or(Ok(()), |urgency| self.advance(urgency, now, outputs))
     }
 
     /// Drains the Raft driver's outputs.
-    fn advance(&mut self, haste: Haste, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+    fn advance(&mut self, urgency: Urgency, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         while !self.gathers()
             && let Some(output) = self.group.take_output()
         {
@@ -444,7 +444,7 @@ impl Partition {
                 self.feed(replication::Input::Persisted { number: output.number })?;
             } else {
                 self.written = output.number;
-                let urgent = output.urgent && haste == Haste::Now;
+                let urgent = output.urgent && urgency == Urgency::Now;
                 self.awaited = if urgent { output.number } else { self.awaited };
                 self.ride_until = if urgent { None } else { self.rides_until(output.urgent, now) };
                 let replication::Output { number, records, proof, .. } = output;
@@ -461,8 +461,8 @@ impl Partition {
     /// persisted eventually: replicas compact only what has a durability marker, and the WAL frees
     /// only what is recorded as compacted.
     fn rides_until(&self, is_urgent: bool, now: Timestamp) -> Option<Timestamp> {
-        let patience = if is_urgent { self.tuning.ride_along } else { self.tuning.checkpoint_age };
-        let until = now.plus(patience);
+        let delay_max = if is_urgent { self.tuning.ride_along } else { self.tuning.checkpoint_age };
+        let until = now.plus(delay_max);
         Some(self.ride_until.map_or(until, |before| before.min(until)))
     }
 
@@ -493,7 +493,7 @@ impl Partition {
     fn on_settle(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         if !self.committing.is_empty() {
             self.commit_portion()?;
-            self.keep_office(None, now, outputs)?;
+            self.update_leadership(None, now, outputs)?;
         }
         self.take_waiting(now, outputs)?;
         self.propose_joined(now, outputs)?;
@@ -506,9 +506,9 @@ impl Partition {
         }
         self.resume_if_thawed(now, outputs)?;
         if !self.is_frozen() {
-            self.go_on(now, outputs)?;
+            self.run_leader_tasks(now, outputs)?;
         }
-        self.advance(Haste::Now, now, outputs)?;
+        self.advance(Urgency::Now, now, outputs)?;
         if self.ride_until.take_if(|until| *until <= now).is_some() {
             outputs.flush = true;
         }
@@ -526,9 +526,13 @@ impl Partition {
         let leader = self.leader.as_ref().filter(|leader| !leader.is_frozen);
         let leading = leader.and_then(Leader::next_wake);
         let busy = leader.filter(|leader| leader.has_more(self.committed.index)).map(|_| Timestamp::ZERO);
-        let chores = busy.or(leading).map(|at| self.chores_wait_until(now).map_or(at, |until| at.max(until)));
+        let background_due =
+            busy.or(leading).map(|at| self.background_throttled_until(now).map_or(at, |until| at.max(until)));
         let portion = (!self.committing.is_empty() || self.is_thawed()).then_some(Timestamp::ZERO);
-        [checkpoint, chores, portion, self.ride_until, self.takes_waiting_at(now)].into_iter().flatten().min()
+        [checkpoint, background_due, portion, self.ride_until, self.takes_waiting_at(now)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn halt(&mut self, halt: Halt, outputs: &mut Outputs) {
@@ -555,20 +559,20 @@ impl Partition {
     fn refuse(&self, event: &Event, outputs: &mut Outputs) {
         let why = self.why_not(self.halted.clone().unwrap_or_default());
         match event {
-            Event::Asked { ticket, .. } => {
+            Event::Command { ticket, .. } => {
                 outputs.settled.extend(ticket.map(|ticket| (ticket, Settled::Reply(Err(why)))));
             }
-            Event::Questioned { ticket, .. } => {
+            Event::Query { ticket, .. } => {
                 outputs.settled.push((*ticket, Settled::Answer(Err(why))));
             }
             Event::Received { .. }
             | Event::Ticked(_)
-            | Event::Stirred
-            | Event::Wanted(_)
+            | Event::PeerChanged
+            | Event::DesiredMembers(_)
             | Event::OwnedBy(_)
             | Event::HandOver { .. }
-            | Event::StepAside
-            | Event::Brought { .. }
+            | Event::PauseLeader
+            | Event::SnapshotStaged { .. }
             | Event::Persisted { .. }
             | Event::Stored { .. }
             | Event::DiskFull(_)

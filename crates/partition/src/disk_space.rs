@@ -18,10 +18,10 @@ const LACKS_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Replicas whose snapshot did not fit. An entry outlives its replica. Clones share one table.
 #[derive(Debug, Clone, Default)]
-pub struct SpaceShortages(Arc<Mutex<BTreeMap<GroupKey, Lack>>>);
+pub struct SpaceShortages(Arc<Mutex<BTreeMap<GroupKey, Shortage>>>);
 
 #[derive(Debug)]
-struct Lack {
+struct Shortage {
     /// The free bytes below which a retry is pointless.
     needed: u64,
     /// The expiry time, set at the first lookup.
@@ -29,7 +29,7 @@ struct Lack {
 }
 
 impl SpaceShortages {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupKey, Lack>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupKey, Shortage>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -66,7 +66,7 @@ impl SpaceShortages {
         let mut lacks = self.lock();
         // Another snapshot may have used part of the space this time.
         let needed = lacks.get(&key).map_or(needed, |before| before.needed.max(needed));
-        lacks.insert(key, Lack { needed, until: None }).is_none()
+        lacks.insert(key, Shortage { needed, until: None }).is_none()
     }
 
     /// Clears the shortage after a complete transfer.
@@ -101,10 +101,10 @@ mod tests {
         for (free, after, lacks) in
             [(199, LACKS_MAX / 2, true), (200, Duration::ZERO, false), (100, LACKS_MAX, false)]
         {
-            let room = SpaceShortages::default();
-            assert!(room.lacks(key, 200) && !room.lacks(key, 150), "it is told once");
-            assert_eq!(room.lacking(100, Duration::ZERO), [key]);
-            assert_eq!(room.lacking(free, after).contains(&key), lacks, "{free} bytes after {after:?}");
+            let shortages = SpaceShortages::default();
+            assert!(shortages.lacks(key, 200) && !shortages.lacks(key, 150), "it is reported once");
+            assert_eq!(shortages.lacking(100, Duration::ZERO), [key]);
+            assert_eq!(shortages.lacking(free, after).contains(&key), lacks, "{free} bytes after {after:?}");
         }
     }
 }

@@ -37,7 +37,7 @@ pub trait PartitionRoute: Send + Sync + std::fmt::Debug {
     /// The leader's node, if that is another node.
     fn is_at(&self) -> Option<NodeId>;
     /// Sends a request without waiting for a reply. It may be lost.
-    fn tell(&self, request: Request);
+    fn send_one_way(&self, request: Request);
     /// Records that the local replica has halted.
     fn halted_here(&self, why: &Halt);
 }
@@ -71,7 +71,7 @@ pub struct HubLinks {
     /// The last lease record received from the catalog.
     pub lease: watch::Sender<Option<Lease>>,
     /// Rejected workers of non-owner apps.
-    pub strangers: OtherAppWorkers,
+    pub other_app_workers: OtherAppWorkers,
     /// The workers that are or were connected to this node.
     pub presence: crate::dispatch::Presence,
     /// The backup that the hub was restored from, if any.
@@ -107,7 +107,7 @@ pub struct EffectExecutor {
     /// The replica's identity and its links to the group.
     pub replica_handle: Arc<ReplicaHandle>,
     /// The snapshot thread.
-    pub copies: Mailbox<SnapshotJob>,
+    pub snapshots: Mailbox<SnapshotJob>,
     /// This replica's address.
     pub address: Address,
     /// The hub's shared parts.
@@ -123,7 +123,7 @@ pub struct EffectExecutor {
     /// Non-urgent records, deferred until the next urgent one.
     pub riding: Vec<storage::Record>,
     /// Whether `riding` needs a durability marker.
-    pub riding_vouch: bool,
+    pub riding_needs_marker: bool,
     /// The last output among `riding`, and the last one given to the log.
     pub riding_number: u64,
     /// See `riding_number`.
@@ -140,7 +140,7 @@ impl EffectExecutor {
         let mut urgent = false;
         for output in outputs {
             urgent |= output.urgent;
-            self.riding_vouch |= output.proof == replication::SyncLevel::Vouched;
+            self.riding_needs_marker |= output.proof == replication::SyncLevel::MarkedDurable;
             self.riding_number = output.number;
             self.riding.extend(output.records);
         }
@@ -148,21 +148,25 @@ impl EffectExecutor {
     }
 
     /// Queues the buffered records, if any; see [`SharedLog::submit`].
-    pub(super) fn submit(&mut self, demand: Demand, patience: Duration) {
+    pub(super) fn submit(&mut self, demand: Demand, delay_max: Duration) {
         if self.riding_number <= self.written {
             return;
         }
         self.written = self.riding_number;
         let records = std::mem::take(&mut self.riding);
         let (owner, number) = (self.address.clone(), self.riding_number);
-        let vouch = std::mem::take(&mut self.riding_vouch);
-        self.log.submit(log_writer::Job::Append { owner, number, records, vouch }, demand, patience);
+        let mark_durable = std::mem::take(&mut self.riding_needs_marker);
+        self.log.submit(
+            log_writer::Job::Append { owner, number, records, needs_marker: mark_durable },
+            demand,
+            delay_max,
+        );
     }
 
     /// Reports which of this partition's work the workers at another site can run.
-    pub(super) fn judge(&self, fitness: &mut WorkerCoverage) {
+    pub(super) fn judge(&self, coverage: &mut WorkerCoverage) {
         if let Some(hub) = &self.hub {
-            hub.dispatch.judge(self.partition, fitness);
+            hub.dispatch.judge(self.partition, coverage);
         }
     }
 
@@ -176,9 +180,9 @@ impl EffectExecutor {
     }
 
     /// Sends snapshots to replicas that the log cannot catch up.
-    pub(super) fn carry(&self, partition: &mut Partition, behind: impl Iterator<Item = u64>) {
+    pub(super) fn send_snapshots(&self, partition: &mut Partition, behind: impl Iterator<Item = u64>) {
         for to in behind {
-            if !self.replica_handle.begin_carrying(to) {
+            if !self.replica_handle.begin_snapshot_transfer(to) {
                 continue;
             }
             let rows = partition.rows_for(to);
@@ -193,14 +197,19 @@ impl EffectExecutor {
                         rows,
                         members,
                     };
-                    self.copies.send(SnapshotJob::Send(Box::new(send)));
+                    self.snapshots.send(SnapshotJob::Send(Box::new(send)));
                 }
                 // The tables are older than the log, which the core detects on its own.
-                Ok((None, _)) => self.replica_handle.end_carrying(to),
+                Ok((None, _)) => self.replica_handle.end_snapshot_transfer(to),
                 Err(why) => {
                     let (replica_handle, members) =
                         (Arc::clone(&self.replica_handle), partition.group().members().clone());
-                    self.copies.send(SnapshotJob::Failed { replica_handle, to, members, why: Box::new(why) });
+                    self.snapshots.send(SnapshotJob::Failed {
+                        replica_handle,
+                        to,
+                        members,
+                        why: Box::new(why),
+                    });
                 }
             }
         }
@@ -211,7 +220,7 @@ impl EffectExecutor {
         let Some(index) = replaced else {
             // A halted replica's log may need the snapshot at the next start.
             if !partition.is_replaced() && partition.halted.is_none() {
-                self.replica_handle.discard_brought();
+                self.replica_handle.discard_staged_snapshot();
             }
             return;
         };
@@ -224,7 +233,7 @@ impl EffectExecutor {
         }
         let partition = self.partition.0;
         tracing::info!(partition, index, "installed a snapshot from another replica");
-        self.replica_handle.end_bringing();
+        self.replica_handle.end_snapshot_staging();
     }
 
     pub(super) fn perform(&self, partition: &mut Partition, perform: Perform, now: Timestamp) {
@@ -232,7 +241,7 @@ impl EffectExecutor {
             (Perform::Leading(epoch), hub) => {
                 self.metrics.partitions.leader_changes.inc();
                 // A new leader has discarded the desired membership.
-                self.replica_handle.has_heard(&MembersWanted::default());
+                self.replica_handle.record_desired_members(&MembersWanted::default());
                 self.lead.begins(epoch);
                 self.follow.notify_one();
                 if let Some(hub) = hub {
@@ -265,13 +274,13 @@ impl EffectExecutor {
             (Perform::ActivityEnded(activity, ended), Some(hub)) => {
                 hub.dispatch.activity_ended(&activity, ended)
             }
-            (Perform::Provide { to, part }, Some(hub)) => self.tell(hub, to, part.into()),
+            (Perform::Provide { to, part }, Some(hub)) => self.send_one_way(hub, to, part.into()),
             (Perform::Deliver { to, messages }, Some(hub)) => self.deliver(hub, to, messages),
             (Perform::Acknowledge { to, upto }, Some(hub)) => {
                 let (from, from_lineage) = (self.partition.0, partition.lineage().0);
                 let from_index = partition.dependency_index();
                 let acknowledged = AcknowledgeMessages { from, from_lineage, upto, from_index };
-                self.tell(hub, to, Command::AcknowledgeMessages(acknowledged));
+                self.send_one_way(hub, to, Command::AcknowledgeMessages(acknowledged));
             }
             (Perform::InstanceChanged(instance, status), Some(hub)) => {
                 count_ended(&hub.metrics, status);
@@ -350,13 +359,13 @@ impl EffectExecutor {
     fn deliver(&self, hub: &HubLinks, to: PartitionId, messages: ReceiveMessages) {
         let count = u64::try_from(messages.messages.len()).unwrap_or(u64::MAX);
         self.metrics.partitions.messages_sent.inc_by(count);
-        self.tell(hub, to, Command::ReceiveMessages(messages));
+        self.send_one_way(hub, to, Command::ReceiveMessages(messages));
     }
 
     /// Sends to the partition's leader. Lost messages are resent.
-    fn tell(&self, hub: &HubLinks, to: PartitionId, command: Command) {
+    fn send_one_way(&self, hub: &HubLinks, to: PartitionId, command: Command) {
         if let Some(route) = hub.route(to) {
-            route.tell(Request::Partition(command));
+            route.send_one_way(Request::Partition(command));
         }
     }
 
@@ -366,24 +375,24 @@ impl EffectExecutor {
     }
 
     /// The gauge of local replicas with this condition.
-    pub(super) fn replicas_with(&self, trouble: Trouble) -> &Gauge {
-        match trouble {
-            Trouble::WitnessFull => &self.metrics.partitions.witnesses_full,
-            Trouble::Disputed => &self.metrics.partitions.disputed,
-            Trouble::InDoubt => &self.metrics.partitions.in_doubt,
+    pub(super) fn replicas_with(&self, condition: ReplicaCondition) -> &Gauge {
+        match condition {
+            ReplicaCondition::WitnessFull => &self.metrics.partitions.witnesses_full,
+            ReplicaCondition::StateMismatch => &self.metrics.partitions.state_mismatches,
+            ReplicaCondition::Recovering => &self.metrics.partitions.recovering,
         }
     }
 
     /// Reports that a condition has started or cleared.
-    pub(super) fn tell_trouble(&self, trouble: Trouble, stands: bool) {
+    pub(super) fn report_condition(&self, condition: ReplicaCondition, is_active: bool) {
         let (hub, partition) = (self.replica_handle.hub.0, self.partition.0);
-        let code = match trouble {
-            Trouble::WitnessFull => &codes::WITNESS_FULL,
-            Trouble::Disputed => &codes::ROWS_DISPUTED,
-            Trouble::InDoubt => &codes::REPLICA_IN_DOUBT,
+        let code = match condition {
+            ReplicaCondition::WitnessFull => &codes::WITNESS_FULL,
+            ReplicaCondition::StateMismatch => &codes::ROWS_DISPUTED,
+            ReplicaCondition::Recovering => &codes::REPLICA_IN_DOUBT,
         };
-        self.replicas_with(trouble).inc_by(if stands { 1 } else { -1 });
-        if !stands {
+        self.replicas_with(condition).inc_by(if is_active { 1 } else { -1 });
+        if !is_active {
             tracing::info!(over = code.id, hub, partition, "replica recovered");
         } else if code.weight == codes::Weight::Error {
             tracing::error!(code = code.id, hub, partition, "{}", code.title);
@@ -412,21 +421,21 @@ impl EffectExecutor {
 
 /// A fault condition of a replica that has not halted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum ReplicaCondition {
     WitnessFull,
-    Disputed,
-    InDoubt,
+    StateMismatch,
+    Recovering,
 }
 
-impl Trouble {
-    pub(super) const ALL: [Self; 3] = [Self::WitnessFull, Self::Disputed, Self::InDoubt];
+impl ReplicaCondition {
+    pub(super) const ALL: [Self; 3] = [Self::WitnessFull, Self::StateMismatch, Self::Recovering];
 
     pub(super) fn stands(self, partition: &Partition) -> bool {
         let group = partition.group();
         match self {
             Self::WitnessFull => group.is_full(),
-            Self::Disputed => partition.is_disputed(),
-            Self::InDoubt => group.is_doubtful() && !group.is_lone_voter(),
+            Self::StateMismatch => partition.has_state_mismatch(),
+            Self::Recovering => group.is_recovering() && !group.is_lone_voter(),
         }
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct Sent {
 
 impl Sent {
     /// The timeout for the next acknowledgement, given `wait` for a small page.
-    pub(super) fn patience(&self, wait: Duration) -> Duration {
+    pub(super) fn timeout(&self, wait: Duration) -> Duration {
         wait.saturating_mul(self.long.iter().fold(1, |sum, (_, waits)| sum.saturating_add(*waits)))
     }
 }
@@ -74,12 +74,12 @@ impl FollowUps {
         }
     }
 
-    fn go_on_at(&self, committed: u64) -> bool {
+    fn is_ready_at(&self, committed: u64) -> bool {
         !self.waiting.is_empty() && self.before_last <= committed
     }
 
     pub(super) fn next(&mut self, committed: u64) -> Option<Box<Command>> {
-        if self.go_on_at(committed) { self.waiting.pop_front() } else { None }
+        if self.is_ready_at(committed) { self.waiting.pop_front() } else { None }
     }
 
     /// Records that the step at `index` changed `rows` rows.
@@ -113,7 +113,7 @@ pub(super) struct Leader {
     /// Query results that wait for a quorum to confirm this leader.
     pub reads: BTreeMap<Ticket, QueryResult>,
     /// Voters that were asked to take over, and how many ticks ago.
-    pub heirs_asked: BTreeMap<ReplicaId, u32>,
+    pub transferees: BTreeMap<ReplicaId, u32>,
     /// When the next timer is due.
     due_at: Option<Timestamp>,
     /// Timers are not fired again before then.
@@ -138,7 +138,7 @@ impl Leader {
             is_frozen: false,
             held: VecDeque::new(),
             reads: BTreeMap::new(),
-            heirs_asked: BTreeMap::new(),
+            transferees: BTreeMap::new(),
             due_at: None,
             timers_rest_until: Timestamp::ZERO,
             sent: BTreeMap::new(),
@@ -158,7 +158,7 @@ impl Leader {
     }
 
     /// Whether the retry of refused proposals is due. Returns `true` once per retry.
-    pub(super) fn looks_again(&mut self, now: Timestamp) -> bool {
+    pub(super) fn take_retry_due(&mut self, now: Timestamp) -> bool {
         self.again_at.take_if(|at| *at <= now).is_some()
     }
 
@@ -219,15 +219,15 @@ impl Leader {
     /// Removes the pending callers and returns their errors. Effects stay held.
     pub(super) fn give_up(&mut self, why: &Unavailable) -> Vec<(Ticket, Settled)> {
         let unread = std::mem::take(&mut self.reads).into_keys();
-        let mut told: Vec<_> = unread.map(|ticket| (ticket, Settled::Answer(Err(why.clone())))).collect();
+        let mut replies: Vec<_> = unread.map(|ticket| (ticket, Settled::Answer(Err(why.clone())))).collect();
         self.held.retain(|(_, held)| match held {
             AwaitingCommit::Settle(ticket, settled) => {
-                told.push((*ticket, settled.given_up(why)));
+                replies.push((*ticket, settled.given_up(why)));
                 false
             }
             AwaitingCommit::Perform(_) | AwaitingCommit::Send { .. } => true,
         });
-        told
+        replies
     }
 
     /// A timer is due at `at`.
@@ -249,7 +249,7 @@ impl Leader {
 
     /// Whether background work is ready for the core's next step.
     pub(super) fn has_more(&self, committed: u64) -> bool {
-        self.outstanding.is_some() || self.follow_ups.go_on_at(committed)
+        self.outstanding.is_some() || self.follow_ups.is_ready_at(committed)
     }
 
     /// The earliest deadline of background work.

@@ -31,9 +31,9 @@ const FOLLOW_UPS_MAX: usize = 8;
 const FORCED_MAX: usize = 128;
 
 impl Partition {
-    pub(super) fn go_on(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
-        self.look_again(now, outputs)?;
-        let has_room = self.chores_wait_until(now).is_none();
+    pub(super) fn run_leader_tasks(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+        self.recheck(now, outputs)?;
+        let has_room = self.background_throttled_until(now).is_none();
         if has_room {
             self.fire_timers(now, outputs)?;
         }
@@ -47,9 +47,9 @@ impl Partition {
 
     /// Resumes after a failed leadership transfer. Re-derives the proposals refused meanwhile,
     /// including a change of owner.
-    fn look_again(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+    fn recheck(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(leader) = &mut self.leader else { return Ok(()) };
-        if !leader.looks_again(now) {
+        if !leader.take_retry_due(now) {
             return Ok(());
         }
         if self.group.waits_for_a_voter() {
@@ -212,7 +212,7 @@ impl Partition {
         sent.long.extend((waits > 0).then_some((last, waits)));
         sent.upto = last;
         // Time out from the oldest page, because the receiver rejects messages after a gap.
-        sent.again_at.get_or_insert(now.plus(sent.patience(wait)));
+        sent.again_at.get_or_insert(now.plus(sent.timeout(wait)));
     }
 
     /// Sends the large payloads that messages reference ahead of them, and returns the last message
@@ -263,7 +263,7 @@ impl Partition {
         let sent = leader.sent.entry(from).or_default();
         if upto > sent.acknowledged {
             sent.long.retain(|(last, _)| *last > upto);
-            (sent.acknowledged, sent.again_at) = (upto, Some(now.plus(sent.patience(wait))));
+            (sent.acknowledged, sent.again_at) = (upto, Some(now.plus(sent.timeout(wait))));
         }
         if sent.acknowledged >= sent.upto {
             sent.upto = sent.acknowledged;

@@ -81,13 +81,13 @@ impl LinkGate {
         });
     }
 
-    /// Applies the newest record. `asked` is the monotonic time before the read began.
-    pub fn observe(&self, record: &Record, asked: Duration) {
+    /// Applies the newest record. `sent_at` is the monotonic time before the read began.
+    pub fn observe(&self, record: &Record, sent_at: Duration) {
         self.state.send_modify(|state| {
             let Some(link) = &state.config.link else { return };
             let is_permitted = record.permits(&link.cluster, self.lineage);
             let other = if record.owner.cluster == link.cluster { &record.standby } else { &record.owner };
-            let until = if is_permitted { deadline(asked, link.lease_ms) } else { 0 };
+            let until = if is_permitted { deadline(sent_at, link.lease_ms) } else { 0 };
             self.open_until.store(until, Ordering::Relaxed);
             state.record = record.number;
             state.moved_to = (!is_permitted).then(|| other.address.clone());

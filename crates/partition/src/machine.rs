@@ -74,11 +74,13 @@ impl Machine {
         }
     }
 
-    pub(super) fn entry(self, at: Timestamp, edition: u32, request: Request) -> Entry {
+    pub(super) fn entry(self, at: Timestamp, cluster_version: u32, request: Request) -> Entry {
         match request {
-            Request::Partition(command) => {
-                Entry::Partition(partition::command::Entry { at: at.into(), edition, command: Some(command) })
-            }
+            Request::Partition(command) => Entry::Partition(partition::command::Entry {
+                at: at.into(),
+                edition: cluster_version,
+                command: Some(command),
+            }),
             Request::Catalog(command) => {
                 Entry::Catalog(catalog::Entry { at: at.into(), command: Some(command) })
             }

@@ -105,17 +105,22 @@ impl<T> Mailbox<T> {
         self.queue().items.iter().take(items).map(weigh).sum()
     }
 
-    /// Moves all items into `into`, which must be empty. Waits at most `patience` for the first item, or indefinitely
-    /// for `None`. `patience` is not called if items are queued.
-    pub fn receive(&self, into: &mut Vec<T>, patience: impl Fn() -> Option<Duration>) {
-        let (mut queue, _) = self.wait(patience);
+    /// Moves all items into `into`, which must be empty. Waits at most `timeout` for the first item, or indefinitely
+    /// for `None`. `timeout` is not called if items are queued.
+    pub fn receive(&self, into: &mut Vec<T>, timeout: impl Fn() -> Option<Duration>) {
+        let (mut queue, _) = self.wait(timeout);
         std::mem::swap(&mut queue.items, into);
     }
 
-    /// Like [`Self::receive`], but calls `calm` once after a short idle period. `patience` must return the remaining
+    /// Like [`Self::receive`], but calls `on_idle` once after a short idle period. `timeout` must return the remaining
     /// time on each call.
-    pub fn receive_calmly(&self, into: &mut Vec<T>, patience: impl Fn() -> Option<Duration>, calm: fn()) {
-        self.wait_calmly(patience, calm);
+    pub fn receive_with_idle(
+        &self,
+        into: &mut Vec<T>,
+        timeout: impl Fn() -> Option<Duration>,
+        on_idle: fn(),
+    ) {
+        self.wait_with_idle(timeout, on_idle);
         self.take(into);
     }
 
@@ -124,26 +129,26 @@ impl<T> Mailbox<T> {
         std::mem::swap(&mut self.queue().items, into);
     }
 
-    /// Waits as [`Self::receive_calmly`] does, and takes nothing.
-    pub(super) fn wait_calmly(&self, patience: impl Fn() -> Option<Duration>, calm: fn()) {
-        let short = || Some(patience().map_or(CALM_AFTER, |left| left.min(CALM_AFTER)));
+    /// Waits as [`Self::receive_with_idle`] does, and takes nothing.
+    pub(super) fn wait_with_idle(&self, timeout: impl Fn() -> Option<Duration>, on_idle: fn()) {
+        let short = || Some(timeout().map_or(CALM_AFTER, |left| left.min(CALM_AFTER)));
         let (queue, woken) = self.wait(short);
         drop(queue);
-        if woken == Woken::Late && patience() != Some(Duration::ZERO) {
-            calm();
-            drop(self.wait(patience));
+        if woken == Woken::Late && timeout() != Some(Duration::ZERO) {
+            on_idle();
+            drop(self.wait(timeout));
         }
     }
 
-    fn wait(&self, patience: impl Fn() -> Option<Duration>) -> (MutexGuard<'_, Queue<T>>, Woken) {
+    fn wait(&self, timeout: impl Fn() -> Option<Duration>) -> (MutexGuard<'_, Queue<T>>, Woken) {
         let mut queue = self.queue();
         let mut woken = Woken::Called;
         while queue.items.is_empty() && queue.receiver != Receiver::Nudged && woken == Woken::Called {
             queue.receiver = Receiver::Waits;
-            queue = match patience() {
+            queue = match timeout() {
                 None => self.0.filled.wait(queue).unwrap_or_else(PoisonError::into_inner),
-                Some(patience) => {
-                    let waited = self.0.filled.wait_timeout(queue, patience);
+                Some(timeout) => {
+                    let waited = self.0.filled.wait_timeout(queue, timeout);
                     let (queue, waited) = waited.unwrap_or_else(PoisonError::into_inner);
                     if waited.timed_out() {
                         woken = Woken::Late;
@@ -238,10 +243,10 @@ mod tests {
             sender.send(7);
         });
         let mut items = Vec::new();
-        let calm = || {
+        let on_idle = || {
             CALM.fetch_add(1, Ordering::SeqCst);
         };
-        mailbox.receive_calmly(&mut items, || None, calm);
+        mailbox.receive_with_idle(&mut items, || None, on_idle);
         assert_eq!((items, CALM.load(Ordering::SeqCst)), (vec![7], 1));
         thread.join().expect("the sender does not panic");
     }

@@ -255,8 +255,8 @@ impl Partition {
         self.check_gate();
         if self.is_thawed() {
             self.release(outputs)?;
-            self.leave_office(outputs);
-            self.keep_office(None, now, outputs)?;
+            self.suspend_leadership(outputs);
+            self.update_leadership(None, now, outputs)?;
         }
         Ok(())
     }

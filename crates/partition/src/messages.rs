@@ -41,9 +41,9 @@ impl Request {
         use partition::command::Command;
         match self {
             Self::Partition(Command::CompleteOrchestrationTurn(turn)) => {
-                let goes_on = |action: &Action| matches!(action.kind, Some(ActionKind::ScheduleTask(_)));
-                let asks = !turn.actions.is_empty() && turn.actions.iter().all(goes_on);
-                activities == Durability::Proposed && asks
+                let is_schedule = |action: &Action| matches!(action.kind, Some(ActionKind::ScheduleTask(_)));
+                let only_schedules = !turn.actions.is_empty() && turn.actions.iter().all(is_schedule);
+                activities == Durability::Proposed && only_schedules
             }
             Self::Partition(command) => matches!(
                 command,
@@ -168,8 +168,8 @@ impl Unavailable {
     }
 
     /// Strips "nothing was changed" from an error text, for a step that followed earlier ones.
-    pub fn cause_in(told: &str) -> &str {
-        told.trim_end_matches("; nothing was changed")
+    pub fn cause_in(message: &str) -> &str {
+        message.trim_end_matches("; nothing was changed")
     }
 }
 
@@ -208,7 +208,7 @@ pub enum Settled {
 #[derive(Debug)]
 pub enum Event {
     /// A command, with a ticket if a caller awaits the reply.
-    Asked {
+    Command {
         /// The command to propose.
         request: Box<Request>,
         /// Identifies the waiting caller.
@@ -217,9 +217,9 @@ pub enum Event {
         is_joinable: bool,
     },
     /// A read.
-    Questioned {
+    Query {
         /// The query to evaluate.
-        question: Query,
+        query: Query,
         /// Identifies the waiting caller.
         ticket: Ticket,
     },
@@ -233,7 +233,7 @@ pub enum Event {
     /// A Raft tick, with the monotonic time. [`super::core::Partition::pace`] sets the rate.
     Ticked(Duration),
     /// A node that may have led the group connected or disconnected.
-    Stirred,
+    PeerChanged,
     /// The records of this output, and of all before it, are durable.
     Persisted {
         /// [`LogOutput::number`].
@@ -245,7 +245,7 @@ pub enum Event {
         upto: u64,
     },
     /// The desired membership. The leader converges on it, one step per tick.
-    Wanted(MembersWanted),
+    DesiredMembers(MembersWanted),
     /// The hub's owner, as last known to this node.
     OwnedBy(Owner),
     /// Transfers leadership, if this replica is the leader.
@@ -254,13 +254,13 @@ pub enum Event {
         /// because nothing is proposed during the transfer.
         to: Vec<u64>,
     },
-    /// Pauses a leader until another replica leads, for at most [`super::replica::ASIDE_TICKS`]. It sends no heartbeats
+    /// Pauses a leader until another replica leads, for at most [`super::replica::LEADER_PAUSE_TICKS`]. It sends no heartbeats
     /// and aborts no leadership transfer, so that on a slow link either the target catches up or the others hold an
     /// election.
-    StepAside,
+    PauseLeader,
     /// A complete snapshot is staged beside this replica's table file. Must not be sent while
     /// [`super::core::Partition::is_replaced`].
-    Brought {
+    SnapshotStaged {
         /// The staged file, which records the snapshot's position.
         tables: Arc<storage::Tables>,
         /// The membership at that position.
@@ -295,15 +295,15 @@ impl Event {
     /// owner's fence are never delayed.
     pub(super) fn can_wait(&self) -> bool {
         match self {
-            Self::Asked { request, .. } => request.raises().is_none(),
+            Self::Command { request, .. } => request.raises().is_none(),
             Self::Received { bytes, .. } => !replication::may_overtake(bytes),
             _ => false,
         }
     }
 
-    /// Builds [`Self::Asked`]. The request is boxed because it is twice as large as any other event.
+    /// Builds [`Self::Command`]. The request is boxed because it is twice as large as any other event.
     pub fn asked(request: Request, ticket: Option<Ticket>) -> Self {
-        Self::Asked { request: Box::new(request), ticket, is_joinable: false }
+        Self::Command { request: Box::new(request), ticket, is_joinable: false }
     }
 }
 
@@ -418,7 +418,7 @@ pub struct Outputs {
     /// Replicas that the log cannot catch up, which need a snapshot of the current tables. Repeated on each tick until
     /// it has arrived.
     pub behind: Vec<u64>,
-    /// The last index of the snapshot from [`Event::Brought`], which must replace this replica's table file before
+    /// The last index of the snapshot from [`Event::SnapshotStaged`], which must replace this replica's table file before
     /// anything else is written.
     pub replaced: Option<u64>,
     /// A checkpoint. The next one follows only after [`Event::Stored`].

@@ -10,7 +10,7 @@ use engine::payload::{self, PayloadHash, Reference};
 
 /// Thresholds for out-of-line payloads. The simulator uses tiny ones.
 #[derive(Debug, Clone, Copy)]
-pub struct Apart {
+pub struct PayloadThresholds {
     /// Larger payloads are stored out of line.
     pub above_bytes: usize,
     /// Bytes of one part.
@@ -23,7 +23,7 @@ pub struct Apart {
 /// the part's size on disk.
 const PAGE_HEAD_BYTES: usize = 1 << 10;
 
-impl Default for Apart {
+impl Default for PayloadThresholds {
     fn default() -> Self {
         Self {
             above_bytes: PAYLOAD_BYTES_MIN,
@@ -54,7 +54,7 @@ impl Payload {
     }
 
     /// The commands that upload it, in order.
-    pub fn parts(&self, apart: Apart) -> impl Iterator<Item = StorePayload> + '_ {
+    pub fn parts(&self, apart: PayloadThresholds) -> impl Iterator<Item = StorePayload> + '_ {
         let size = apart.part_bytes.max(1);
         (0..self.content.len()).step_by(size).map(move |from| {
             let part = self.content.slice(from..self.content.len().min(from + size));
@@ -64,7 +64,7 @@ impl Payload {
 }
 
 /// Builds the command that stores one part of the referenced payload.
-pub fn part_of(reference: Reference, offset: usize, part: Bytes, apart: Apart) -> StorePayload {
+pub fn part_of(reference: Reference, offset: usize, part: Bytes, apart: PayloadThresholds) -> StorePayload {
     StorePayload {
         hash: Bytes::copy_from_slice(&reference.hash.0),
         bytes: reference.bytes,
@@ -75,7 +75,7 @@ pub fn part_of(reference: Reference, offset: usize, part: Bytes, apart: Apart) -
 }
 
 /// Extracts a command's large payloads, deduplicated by content.
-pub fn take_out(command: &mut Command, apart: Apart) -> Vec<Payload> {
+pub fn take_out(command: &mut Command, apart: PayloadThresholds) -> Vec<Payload> {
     let mut taken: Vec<Payload> = Vec::new();
     let mut known = BTreeSet::new();
     payload::visit_texts(command, &mut |text| {
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_large_payload_is_split_into_parts_and_a_small_one_stays_inline() {
-        let apart = Apart { above_bytes: 100, part_bytes: 40, ..Apart::default() };
+        let apart = PayloadThresholds { above_bytes: 100, part_bytes: 40, ..PayloadThresholds::default() };
         let mut small = raise(&"x".repeat(100));
         assert_eq!(take_out(&mut small, apart), []);
         let whole = "y".repeat(101);
@@ -123,7 +123,7 @@ mod tests {
     fn a_caller_cannot_forge_a_payload_reference() {
         let foreign = Payload::of("a secret of another instance".to_owned()).reference.to_text();
         let mut command = raise(&foreign);
-        let taken = take_out(&mut command, Apart::default());
+        let taken = take_out(&mut command, PayloadThresholds::default());
         assert_eq!(taken.len(), 1, "the reference itself is taken for content");
         assert_eq!(taken[0].content, foreign.as_bytes());
         assert_ne!(input(&command), foreign);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use engine::event::{ActionKind, EventKind, HistoryEvent};
 use engine::id::LogId;
 use engine::limits;
-use engine::partition::command::{Command, LockWay, OperationActionKind};
+use engine::partition::command::{Command, LockRoute, OperationActionKind};
 use engine::partition::effect::{Durability, Effect, Effects, Refusal, Reply};
 use engine::partition::invariants;
 use engine::time::Timestamp;
@@ -26,7 +26,7 @@ const SIGNAL_TRACE_SINCE: u32 = 4;
 const LOCK_WAY_SINCE: u32 = 4;
 
 impl Partition {
-    pub(super) fn on_asked(
+    pub(super) fn on_command(
         &mut self,
         (mut request, is_joinable): (Request, bool),
         ticket: Option<Ticket>,
@@ -46,7 +46,7 @@ impl Partition {
         }
         let refusal = match &self.leader {
             None => Some(Unavailable::NotLeading),
-            Some(_) if self.room == LogSpace::None => Some(Unavailable::DiskFull),
+            Some(_) if self.log_space == LogSpace::None => Some(Unavailable::DiskFull),
             Some(_) => None,
         };
         match (refusal, request) {
@@ -102,7 +102,7 @@ impl Partition {
         // Refusing an activity's result would rerun it, and no new activities start while turns are refused.
         let can_wait = raised.is_none() && !matches!(answers.first(), Some(Work::Activity { .. }));
         if can_wait && self.group.waits_for_a_voter() {
-            self.put_off(tickets, &Unavailable::NotLeading, now, outputs);
+            self.defer_refused(tickets, &Unavailable::NotLeading, now, outputs);
             return Ok(());
         }
         let at = self.last_at.max(now);
@@ -126,7 +126,7 @@ impl Partition {
                 | replication::ProposeError::Empty
                 | replication::ProposeError::Stopped => Unavailable::NotLeading,
             };
-            self.put_off(tickets, &why, now, outputs);
+            self.defer_refused(tickets, &why, now, outputs);
             return Ok(());
         }
         self.last_at = at;
@@ -160,7 +160,7 @@ impl Partition {
     }
 
     /// Handles a refused proposal: callers get an error, and background work is re-derived later.
-    pub(super) fn put_off(
+    pub(super) fn defer_refused(
         &mut self,
         tickets: &[Option<Ticket>],
         why: &Unavailable,
@@ -310,14 +310,14 @@ fn choose_lock_way(request: &mut Request) {
     if let Request::Partition(Command::CompleteOrchestrationTurn(turn)) = request
         && turn.actions.iter().any(|action| matches!(action.kind, Some(ActionKind::SendEntityMessage(_))))
     {
-        turn.set_lock_way(LockWay::FromOrchestration);
+        turn.set_lock_way(LockRoute::FromOrchestration);
     }
 }
 
 /// Fails the waiting callers with `why`. Nothing was changed.
 pub(super) fn refuse(tickets: &[Option<Ticket>], why: &Unavailable, outputs: &mut Outputs) {
-    let told = tickets.iter().flatten().map(|ticket| (*ticket, Settled::Reply(Err(why.clone()))));
-    outputs.settled.extend(told);
+    let replies = tickets.iter().flatten().map(|ticket| (*ticket, Settled::Reply(Err(why.clone()))));
+    outputs.settled.extend(replies);
 }
 
 /// The outcome of a worker's result, reported before its effects. `None` if its payloads must be

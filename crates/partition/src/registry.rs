@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use control::replicas::place_of;
 use engine::id::{HubId, NodeId, PartitionId};
-use runtime::transport::frame::{Frame, Kind, Leads, Raft};
+use runtime::transport::frame::{Frame, Kind, LeaderAnnouncement, Raft};
 use storage::GroupKey;
 
 use crate::address::Address;
@@ -65,14 +65,14 @@ impl ReplicaRegistry {
     }
 
     /// Wakes the groups with a replica on a node that connected or disconnected: they may have lost their leader.
-    pub fn stir(&self, node: NodeId) {
+    pub fn wake_groups(&self, node: NodeId) {
         let with =
             self.all().into_iter().filter(|(replica_handle, _)| replica_handle.replica_on(node).is_some());
-        with.for_each(|(_, address)| address.send(Event::Stirred));
+        with.for_each(|(_, address)| address.send(Event::PeerChanged));
     }
 
     /// Delivers a frame to a local replica, or returns it if it is for another component.
-    pub fn heard(&self, from: NodeId, frame: Frame, copies: &Mailbox<SnapshotJob>) -> Option<Frame> {
+    pub fn on_frame(&self, from: NodeId, frame: Frame, copies: &Mailbox<SnapshotJob>) -> Option<Frame> {
         match frame.kind {
             Some(Kind::Raft(message)) => match self.get(HubId(message.hub), PartitionId(message.partition)) {
                 Some((replica_handle, address)) => deliver((&replica_handle, &address), from, message),
@@ -81,9 +81,9 @@ impl ReplicaRegistry {
             Some(Kind::Rows(part)) => copies.send(SnapshotJob::Part { from, part }),
             Some(Kind::RowsTaken(taken)) => copies.send(SnapshotJob::Taken { from, taken }),
             // The leader may have stopped without notifying its group.
-            Some(Kind::Leads(Leads { hub, partition, ended: true, .. })) => {
+            Some(Kind::LeaderAnnouncement(LeaderAnnouncement { hub, partition, ended: true, .. })) => {
                 let here = self.get(HubId(hub), PartitionId(partition));
-                here.inspect(|(_, address)| address.send(Event::Stirred));
+                here.inspect(|(_, address)| address.send(Event::PeerChanged));
             }
             kind => return Some(Frame { kind, agreed: frame.agreed }),
         }

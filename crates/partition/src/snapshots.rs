@@ -33,17 +33,22 @@ const PART_BYTES: usize = 256 << 10;
 /// Parts in flight per receiver, so that transfer and writing overlap.
 const PARTS_AHEAD: usize = 12;
 /// Concurrent large snapshots per receiving node. More would each take longer, and delay their leaders' compaction.
-const LONG_COPIES_MAX: usize = 2;
+const LARGE_SNAPSHOTS_MAX: usize = 2;
 /// A transfer without progress for this long is aborted.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How often to check for timeouts and probe unresponsive receivers.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between snapshots for one replica, which may not be ready for another yet.
 const REST: Duration = Duration::from_secs(1);
 
 /// Handles a failure to read a snapshot. If the tables are corrupt, another voter takes over and sends it, and this
 /// replica is replaced afterwards. It does not halt: its vote may be needed, and no corrupt row is used.
-fn make_way(registry: &ReplicaRegistry, replica_handle: &ReplicaHandle, members: &Membership, why: &Halt) {
+fn yield_leadership(
+    registry: &ReplicaRegistry,
+    replica_handle: &ReplicaHandle,
+    members: &Membership,
+    why: &Halt,
+) {
     let code = why.storage().map_or(codes::UNAVAILABLE.id, storage::Error::code);
     tracing::error!(code, error = %why, "cannot read a snapshot for another replica");
     if !why.is_damage() {
@@ -65,7 +70,7 @@ struct Sending {
     /// Unacknowledged parts, in order.
     ahead: VecDeque<frame::Rows>,
     ended: bool,
-    heard: Duration,
+    last_contact: Duration,
     asked: Duration,
 }
 
@@ -79,12 +84,12 @@ struct Receiving {
     applied: Applied,
     members: Membership,
     next: u32,
-    heard: Duration,
+    last_contact: Duration,
 }
 
 /// A replica whose next snapshot is delayed.
 #[derive(Debug)]
-struct Resting {
+struct SnapshotBackoff {
     until: Duration,
     replica_handle: Arc<ReplicaHandle>,
     to: u64,
@@ -97,13 +102,13 @@ struct Resting {
 pub struct SnapshotTransfers {
     mailbox: Mailbox<SnapshotJob>,
     registry: ReplicaRegistry,
-    room: SpaceShortages,
+    shortages: SpaceShortages,
     clock: Arc<dyn Clock>,
     sending: BTreeMap<u64, Sending>,
     /// Oldest first.
-    resting: Vec<Resting>,
+    resting: Vec<SnapshotBackoff>,
     receiving: BTreeMap<(HubId, PartitionId), Receiving>,
-    copies: u64,
+    snapshots: u64,
     /// Snapshot bytes written on this node.
     received: Counter,
 }
@@ -112,12 +117,12 @@ impl SnapshotTransfers {
     pub fn new(
         mailbox: Mailbox<SnapshotJob>,
         registry: ReplicaRegistry,
-        room: SpaceShortages,
+        shortages: SpaceShortages,
         clock: Arc<dyn Clock>,
         received: Counter,
     ) -> Self {
         let (sending, receiving, resting) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-        Self { mailbox, registry, room, clock, sending, resting, receiving, copies: 0, received }
+        Self { mailbox, registry, shortages, clock, sending, resting, receiving, snapshots: 0, received }
     }
 
     /// Runs until told to stop.
@@ -125,12 +130,12 @@ impl SnapshotTransfers {
         let mut jobs = Vec::new();
         loop {
             let idle = self.sending.is_empty() && self.receiving.is_empty() && self.resting.is_empty();
-            self.mailbox.receive(&mut jobs, || (!idle).then_some(LOOK_EVERY));
+            self.mailbox.receive(&mut jobs, || (!idle).then_some(POLL_INTERVAL));
             for job in jobs.drain(..) {
                 match job {
                     SnapshotJob::Send(send) => self.begin(*send),
                     SnapshotJob::Failed { replica_handle, to, members, why } => {
-                        make_way(&self.registry, &replica_handle, &members, &why);
+                        yield_leadership(&self.registry, &replica_handle, &members, &why);
                         self.rest(replica_handle, to, None);
                     }
                     SnapshotJob::Taken { from, taken } => self.taken(from, &taken),
@@ -139,23 +144,30 @@ impl SnapshotTransfers {
                 }
             }
             self.give_up();
-            self.ask_the_silent();
+            self.probe_unresponsive();
         }
     }
 
     fn begin(&mut self, send: OutgoingSnapshot) {
         let Some(node) = send.replica_handle.node_of(send.to) else {
-            return send.replica_handle.end_carrying(send.to);
+            return send.replica_handle.end_snapshot_transfer(send.to);
         };
         let long = self.sending.values().filter(|other| other.node == node && other.send.is_long());
-        if send.is_long() && long.count() >= LONG_COPIES_MAX {
+        if send.is_long() && long.count() >= LARGE_SNAPSHOTS_MAX {
             // The leader will request a newer snapshot.
             return self.rest(send.replica_handle, send.to, Some(node));
         }
-        self.copies += 1;
-        let (copy, heard) = (self.copies, self.clock.monotonic());
-        let sending =
-            Sending { node, send, next: 0, ahead: VecDeque::new(), ended: false, heard, asked: heard };
+        self.snapshots += 1;
+        let (copy, last_contact) = (self.snapshots, self.clock.monotonic());
+        let sending = Sending {
+            node,
+            send,
+            next: 0,
+            ahead: VecDeque::new(),
+            ended: false,
+            last_contact,
+            asked: last_contact,
+        };
         self.sending.insert(copy, sending);
         self.send_on(copy);
     }
@@ -173,7 +185,7 @@ impl SnapshotTransfers {
                     sending.ahead.push_back(part);
                 }
                 Err(error) => {
-                    make_way(
+                    yield_leadership(
                         &self.registry,
                         &sending.send.replica_handle,
                         &sending.send.members,
@@ -186,11 +198,11 @@ impl SnapshotTransfers {
     }
 
     fn taken(&mut self, from: NodeId, taken: &RowsTaken) {
-        let heard = self.clock.monotonic();
+        let last_contact = self.clock.monotonic();
         let Some(sending) = self.sending.get_mut(&taken.copy).filter(|sending| sending.node == from) else {
             return;
         };
-        sending.heard = heard;
+        sending.last_contact = last_contact;
         // Log only once the first part is accepted: a replica that refuses is offered a snapshot every second.
         if !taken.refused && sending.ahead.front().is_some_and(|part| part.begin.is_some()) {
             let OutgoingSnapshot { replica_handle, to, rows, .. } = &sending.send;
@@ -217,14 +229,19 @@ impl SnapshotTransfers {
         let Some(Sending { node, send, .. }) = self.sending.remove(&copy) else { return };
         // The link is not left idle for the rest of a pause.
         if let Some(next) = self.resting.iter().position(|resting| resting.behind == Some(node)) {
-            let Resting { replica_handle, to, .. } = self.resting.remove(next);
-            replica_handle.end_carrying(to);
+            let SnapshotBackoff { replica_handle, to, .. } = self.resting.remove(next);
+            replica_handle.end_snapshot_transfer(to);
         }
         self.rest(send.replica_handle, send.to, None);
     }
 
     fn rest(&mut self, replica_handle: Arc<ReplicaHandle>, to: u64, behind: Option<NodeId>) {
-        self.resting.push(Resting { until: self.clock.monotonic() + REST, replica_handle, to, behind });
+        self.resting.push(SnapshotBackoff {
+            until: self.clock.monotonic() + REST,
+            replica_handle,
+            to,
+            behind,
+        });
     }
 
     fn part(&mut self, from: NodeId, part: frame::Rows) {
@@ -244,9 +261,9 @@ impl SnapshotTransfers {
         }
         if let Some(begin) = &part.begin {
             self.drop_received(place);
-            match Receiving::begin(from, copy, (&replica_handle, address), begin, &self.room) {
+            match Receiving::begin(from, copy, (&replica_handle, address), begin, &self.shortages) {
                 Some(mut receiving) => {
-                    receiving.heard = self.clock.monotonic();
+                    receiving.last_contact = self.clock.monotonic();
                     self.receiving.insert(place, receiving);
                 }
                 None => {
@@ -255,7 +272,7 @@ impl SnapshotTransfers {
                 }
             }
         }
-        let heard = self.clock.monotonic();
+        let last_contact = self.clock.monotonic();
         let Some(receiving) = self.receiving.get_mut(&place) else { return };
         if receiving.from != from || receiving.copy != copy || receiving.next != number {
             return;
@@ -264,7 +281,7 @@ impl SnapshotTransfers {
             let _lost = replica_handle.links.send(from, Lane::Urgent, answer(true));
             return self.drop_received(place);
         }
-        receiving.heard = heard;
+        receiving.last_contact = last_contact;
         receiving.next += 1;
         let bytes: usize = part.rows.iter().map(|row| row.key.len() + row.value.len()).sum();
         self.received.inc_by(u64::try_from(bytes).unwrap_or(u64::MAX));
@@ -274,7 +291,7 @@ impl SnapshotTransfers {
         if let Err(error) = &put {
             tracing::warn!(code = error.code(), %error, "cannot write an incoming snapshot");
             self.drop_received(place);
-            self.room.failed(&replica_handle, error);
+            self.shortages.failed(&replica_handle, error);
         } else if let Some(end) = part.end {
             self.whole(place, &end);
         }
@@ -290,27 +307,27 @@ impl SnapshotTransfers {
         match file.finish(applied, Totals { rows: end.rows, digest: end.digest }) {
             Ok(tables) => {
                 tracing::info!(hub = place.0.0, partition = place.1.0, index, "received a snapshot");
-                self.room.fitted(&replica_handle);
-                address.send(Event::Brought { tables: Arc::new(tables), members });
+                self.shortages.fitted(&replica_handle);
+                address.send(Event::SnapshotStaged { tables: Arc::new(tables), members });
             }
             Err(error) => {
                 tracing::warn!(code = error.code(), %error, "incoming snapshot is incomplete");
-                replica_handle.discard_brought();
-                self.room.failed(&replica_handle, &error);
+                replica_handle.discard_staged_snapshot();
+                self.shortages.failed(&replica_handle, &error);
             }
         }
     }
 
     fn drop_received(&mut self, place: (HubId, PartitionId)) {
         if let Some(receiving) = self.receiving.remove(&place) {
-            receiving.replica_handle.discard_brought();
+            receiving.replica_handle.discard_staged_snapshot();
         }
     }
 
-    fn ask_the_silent(&mut self) {
+    fn probe_unresponsive(&mut self) {
         let now = self.clock.monotonic();
         for (copy, sending) in &mut self.sending {
-            if sending.heard.max(sending.asked) + LOOK_EVERY <= now {
+            if sending.last_contact.max(sending.asked) + POLL_INTERVAL <= now {
                 sending.asked = now;
                 sending
                     .post(frame::Rows { asks_after: Some(sending.next), ..sending.empty(*copy, u32::MAX) });
@@ -320,21 +337,25 @@ impl SnapshotTransfers {
 
     fn give_up(&mut self) {
         let now = self.clock.monotonic();
-        self.resting.retain(|Resting { until, replica_handle, to, .. }| {
+        self.resting.retain(|SnapshotBackoff { until, replica_handle, to, .. }| {
             let rests = now < *until;
             if !rests {
-                replica_handle.end_carrying(*to);
+                replica_handle.end_snapshot_transfer(*to);
             }
             rests
         });
-        let silent = |heard: Duration| now.saturating_sub(heard) > SILENCE_MAX;
-        let sent: Vec<u64> =
-            self.sending.iter().filter(|(_, sending)| silent(sending.heard)).map(|(copy, _)| *copy).collect();
+        let silent = |last_contact: Duration| now.saturating_sub(last_contact) > SILENCE_MAX;
+        let sent: Vec<u64> = self
+            .sending
+            .iter()
+            .filter(|(_, sending)| silent(sending.last_contact))
+            .map(|(copy, _)| *copy)
+            .collect();
         sent.into_iter().for_each(|copy| self.end(copy));
         let received: Vec<_> = self
             .receiving
             .iter()
-            .filter(|(_, receiving)| silent(receiving.heard))
+            .filter(|(_, receiving)| silent(receiving.last_contact))
             .map(|(place, _)| *place)
             .collect();
         for place in received {
@@ -393,13 +414,13 @@ impl Receiving {
         copy: u64,
         (replica_handle, address): (&Arc<ReplicaHandle>, Address),
         begin: &SnapshotBegin,
-        room: &SpaceShortages,
+        shortages: &SpaceShortages,
     ) -> Option<Self> {
         let members = Membership::decode(begin.members.clone())?;
         let applied = Applied { index: begin.index, term: begin.term, meta: begin.meta.clone() };
         // This thread never waits for a runner. The replica handle shows the result a few parts later.
         drop(address.compare(applied.clone()));
-        if !room.admits(replica_handle, begin.bytes) || !replica_handle.begin_bringing() {
+        if !shortages.admits(replica_handle, begin.bytes) || !replica_handle.begin_snapshot_staging() {
             return None;
         }
         match SnapshotWriter::begin(
@@ -408,13 +429,23 @@ impl Receiving {
             replica_handle.options.clone(),
         ) {
             Ok(file) => {
-                let (replica_handle, heard) = (Arc::clone(replica_handle), Duration::ZERO);
-                Some(Self { from, copy, replica_handle, address, file, applied, members, next: 0, heard })
+                let (replica_handle, last_contact) = (Arc::clone(replica_handle), Duration::ZERO);
+                Some(Self {
+                    from,
+                    copy,
+                    replica_handle,
+                    address,
+                    file,
+                    applied,
+                    members,
+                    next: 0,
+                    last_contact,
+                })
             }
             Err(error) => {
                 tracing::warn!(code = error.code(), %error, "cannot start receiving a snapshot");
-                replica_handle.discard_brought();
-                room.failed(replica_handle, &error);
+                replica_handle.discard_staged_snapshot();
+                shortages.failed(replica_handle, &error);
                 None
             }
         }

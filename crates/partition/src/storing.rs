@@ -55,8 +55,8 @@ impl Partition {
         let due = self.dirty_since.get_or_insert(now).plus(self.tuning.checkpoint_age);
         let has_committed = self.overlay.has_committed() || !self.keeps_rows();
         // After running out of space, wait before retrying, however large the backlog is.
-        let hurries = self.storing != Storing::Deferred && (is_too_much || is_wanted);
-        let enough = (has_committed || is_wanted) && (hurries || now >= due);
+        let is_urgent = self.storing != Storing::Deferred && (is_too_much || is_wanted);
+        let enough = (has_committed || is_wanted) && (is_urgent || now >= due);
         if self.storing == Storing::Busy || !enough {
             return;
         }
@@ -98,17 +98,17 @@ impl Partition {
     /// A snapshot of the current tables for another replica. The log after it is retained for that replica.
     pub fn rows_for(&mut self, replica: u64) -> Result<Rows, Halt> {
         let rows = Rows::of(&self.tables)?;
-        self.feed(Input::Carrying { to: ReplicaId(replica), upto: rows.applied().index })?;
+        self.feed(Input::SnapshotStarted { to: ReplicaId(replica), upto: rows.applied().index })?;
         Ok(if ReplicaId(replica).is_witness() { rows.left_out() } else { rows })
     }
 
     /// Whether a snapshot is about to replace this replica's rows.
     pub fn is_replaced(&self) -> bool {
-        self.brought.is_some()
+        self.staged_snapshot.is_some()
     }
 
     /// Reports the replicas that need a snapshot. If the tables are too old for one, a checkpoint comes first.
-    pub(super) fn look_behind(&mut self, outputs: &mut Outputs) {
+    pub(super) fn check_lagging_replicas(&mut self, outputs: &mut Outputs) {
         for (replica, at_least) in self.group.wants_snapshot() {
             if at_least <= self.stored {
                 outputs.behind.push(replica.0);
@@ -118,14 +118,18 @@ impl Partition {
         }
     }
 
-    pub(super) fn on_brought(&mut self, tables: Arc<Tables>, members: Membership) -> Result<(), Halt> {
+    pub(super) fn on_snapshot_staged(
+        &mut self,
+        tables: Arc<Tables>,
+        members: Membership,
+    ) -> Result<(), Halt> {
         let applied = tables.applied()?;
         if self.compare(&applied) && !mutants::active("forked-replica-replaced") {
             return Ok(());
         }
         let id = replication::LogId { term: applied.term, index: applied.index };
         match self.group.step(Input::Install { id, membership: members }) {
-            Ok(()) => self.brought = Some(tables),
+            Ok(()) => self.staged_snapshot = Some(tables),
             // The snapshot is obsolete or there is no leader. It is resent if needed.
             Err(Error::Refused(_)) => {}
             Err(error) => return Err(error.into()),
@@ -135,7 +139,7 @@ impl Partition {
 
     /// Switches to the received snapshot, after which the log now starts.
     pub(super) fn on_installed(&mut self, id: LogId, outputs: &mut Outputs) -> Result<(), Halt> {
-        let Some(tables) = self.brought.take() else {
+        let Some(tables) = self.staged_snapshot.take() else {
             return Err(Halt::Storage(format!("the log begins after {id}, but no snapshot was received")));
         };
         self.timeline = Timeline::of(&tables.applied()?);

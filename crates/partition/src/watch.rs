@@ -16,11 +16,11 @@ pub struct Watchers(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     waiting: Mutex<BTreeMap<InstanceId, Vec<Waiter>>>,
-    away: Box<dyn Away>,
+    away: Box<dyn RemoteNotifier>,
 }
 
 /// Notifies other nodes. Called under the waiters' lock, so it must only enqueue.
-pub trait Away: Send + Sync + std::fmt::Debug {
+pub trait RemoteNotifier: Send + Sync + std::fmt::Debug {
     /// Registers a local waiter with the leader's node, if that is remote.
     fn watch(&self, instance: &InstanceId, until: Until);
     /// The last local waiter has left.
@@ -50,11 +50,11 @@ const AWAY_MAX: usize = 1 << 20;
 #[derive(Debug)]
 struct Waiter {
     until: Until,
-    who: Who,
+    who: WaiterLocation,
 }
 
 #[derive(Debug)]
-enum Who {
+enum WaiterLocation {
     Here(Arc<Notify>),
     /// The waiters on another node.
     There(NodeId),
@@ -70,7 +70,7 @@ pub struct Watch {
 
 impl Watchers {
     /// Starts without waiters.
-    pub fn new(away: impl Away + 'static) -> Self {
+    pub fn new(away: impl RemoteNotifier + 'static) -> Self {
         Self(Arc::new(Shared { waiting: Mutex::default(), away: Box::new(away) }))
     }
 
@@ -81,11 +81,11 @@ impl Watchers {
     /// Registers a waiter for an instance.
     pub fn watch(&self, instance: &InstanceId, until: Until) -> Watch {
         let notify = Arc::new(Notify::new());
-        let mut inside = self.lock();
-        let waiting = inside.entry(instance.clone()).or_default();
-        let is_told = here(waiting).any(|(of, _)| of.covers(until));
-        waiting.push(Waiter { until, who: Who::Here(Arc::clone(&notify)) });
-        if !is_told {
+        let mut inner = self.lock();
+        let waiting = inner.entry(instance.clone()).or_default();
+        let is_covered = here(waiting).any(|(of, _)| of.covers(until));
+        waiting.push(Waiter { until, who: WaiterLocation::Here(Arc::clone(&notify)) });
+        if !is_covered {
             self.0.away.watch(instance, until);
         }
         Watch { watchers: self.clone(), instance: instance.clone(), notify }
@@ -93,13 +93,13 @@ impl Watchers {
 
     /// Registers another node's watch, replacing its previous one.
     pub fn watch_from(&self, node: NodeId, instance: &InstanceId, until: Until) {
-        let mut inside = self.lock();
-        if inside.len() >= AWAY_MAX && !inside.contains_key(instance) {
+        let mut inner = self.lock();
+        if inner.len() >= AWAY_MAX && !inner.contains_key(instance) {
             return self.0.away.changed(node, instance, true);
         }
-        let waiting = inside.entry(instance.clone()).or_default();
+        let waiting = inner.entry(instance.clone()).or_default();
         waiting.retain(|waiter| !waiter.is_at(node));
-        waiting.push(Waiter { until, who: Who::There(node) });
+        waiting.push(Waiter { until, who: WaiterLocation::There(node) });
     }
 
     /// The last waiter on that node has left.
@@ -119,7 +119,7 @@ impl Watchers {
     pub fn not_led(&self, which: impl Fn(&InstanceId) -> bool) {
         self.lock().retain(|instance, waiting| {
             if which(instance) {
-                waiting.retain(|waiter| matches!(waiter.who, Who::Here(_)));
+                waiting.retain(|waiter| matches!(waiter.who, WaiterLocation::Here(_)));
             }
             !waiting.is_empty()
         });
@@ -141,27 +141,27 @@ impl Watchers {
     /// Wakes the waiters for this status of an instance. `None` means that it was removed.
     pub fn changed(&self, instance: &InstanceId, status: Option<StatusName>) {
         let ended = status.is_none_or(StatusName::is_terminal);
-        let inside = self.lock();
-        for waiter in inside.get(instance).into_iter().flatten() {
+        let inner = self.lock();
+        for waiter in inner.get(instance).into_iter().flatten() {
             match &waiter.who {
                 _ if !ended && waiter.until == Until::Ended => {}
-                Who::Here(notify) => notify.notify_one(),
-                Who::There(node) => self.0.away.changed(*node, instance, ended),
+                WaiterLocation::Here(notify) => notify.notify_one(),
+                WaiterLocation::There(node) => self.0.away.changed(*node, instance, ended),
             }
         }
     }
 
     /// Wakes local waiters after another node reported a change.
     pub fn wake(&self, instance: &InstanceId, ended: bool) {
-        let inside = self.lock();
-        let waiting = inside.get(instance).into_iter().flat_map(|waiting| here(waiting));
+        let inner = self.lock();
+        let waiting = inner.get(instance).into_iter().flat_map(|waiting| here(waiting));
         waiting.filter(|(until, _)| ended || *until == Until::Changed).for_each(|(_, of)| of.notify_one());
     }
 
     /// Wakes all local waiters, because a new leader may have missed changes.
     pub fn changed_all(&self) {
-        let inside = self.lock();
-        inside.values().flat_map(|waiting| here(waiting)).for_each(|(_, notify)| notify.notify_one());
+        let inner = self.lock();
+        inner.values().flat_map(|waiting| here(waiting)).for_each(|(_, notify)| notify.notify_one());
     }
 
     /// The number of waiters.
@@ -173,29 +173,29 @@ impl Watchers {
 /// The local waiters.
 fn here(waiting: &[Waiter]) -> impl Iterator<Item = (Until, &Notify)> {
     waiting.iter().filter_map(|waiter| match &waiter.who {
-        Who::Here(notify) => Some((waiter.until, notify.as_ref())),
-        Who::There(_) => None,
+        WaiterLocation::Here(notify) => Some((waiter.until, notify.as_ref())),
+        WaiterLocation::There(_) => None,
     })
 }
 
 /// Removes a waiter. Returns whether a local one remains.
 fn leave(
-    inside: &mut BTreeMap<InstanceId, Vec<Waiter>>,
+    inner: &mut BTreeMap<InstanceId, Vec<Waiter>>,
     instance: &InstanceId,
     leaves: impl Fn(&Waiter) -> bool,
 ) -> bool {
-    let Some(waiting) = inside.get_mut(instance) else { return false };
+    let Some(waiting) = inner.get_mut(instance) else { return false };
     waiting.retain(|waiter| !leaves(waiter));
     let stays = here(waiting).next().is_some();
     if waiting.is_empty() {
-        inside.remove(instance);
+        inner.remove(instance);
     }
     stays
 }
 
 impl Waiter {
     fn is_at(&self, node: NodeId) -> bool {
-        matches!(self.who, Who::There(of) if of == node)
+        matches!(self.who, WaiterLocation::There(of) if of == node)
     }
 }
 
@@ -208,12 +208,12 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut inside = self.watchers.lock();
+        let mut inner = self.watchers.lock();
         let is_this = |waiter: &Waiter| match &waiter.who {
-            Who::Here(notify) => Arc::ptr_eq(notify, &self.notify),
-            Who::There(_) => false,
+            WaiterLocation::Here(notify) => Arc::ptr_eq(notify, &self.notify),
+            WaiterLocation::There(_) => false,
         };
-        if !leave(&mut inside, &self.instance, is_this) {
+        if !leave(&mut inner, &self.instance, is_this) {
             self.watchers.0.away.unwatch(&self.instance);
         }
     }
@@ -228,9 +228,9 @@ mod tests {
 
     /// Records the notifications sent to other nodes.
     #[derive(Debug, Clone, Default)]
-    struct Told(Arc<Mutex<Vec<String>>>);
+    struct RecordingNotifier(Arc<Mutex<Vec<String>>>);
 
-    impl Told {
+    impl RecordingNotifier {
         fn take(&self) -> Vec<String> {
             std::mem::take(&mut self.0.lock().expect("no panic"))
         }
@@ -240,7 +240,7 @@ mod tests {
         }
     }
 
-    impl Away for Told {
+    impl RemoteNotifier for RecordingNotifier {
         fn watch(&self, instance: &InstanceId, until: Until) {
             self.put(format!("watch {instance} {until:?}"));
         }
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn a_completion_waiter_is_not_woken_by_other_changes() {
-        let watchers = Watchers::new(Told::default());
+        let watchers = Watchers::new(RecordingNotifier::default());
         let id = InstanceId::parse("order-1").expect("an id");
         let (change, end) = (watchers.watch(&id, Until::Changed), watchers.watch(&id, Until::Ended));
         watchers.changed(&id, Some(StatusName::Running));
@@ -278,41 +278,41 @@ mod tests {
 
     #[test]
     fn the_leaders_node_gets_one_watch_for_any_number_of_waiters() {
-        let told = Told::default();
-        let watchers = Watchers::new(told.clone());
+        let recorded = RecordingNotifier::default();
+        let watchers = Watchers::new(recorded.clone());
         let id = InstanceId::parse("a").expect("an id");
         let ends = [watchers.watch(&id, Until::Ended), watchers.watch(&id, Until::Ended)];
-        assert_eq!(told.take(), ["watch a Ended"]);
+        assert_eq!(recorded.take(), ["watch a Ended"]);
         let change = watchers.watch(&id, Until::Changed);
-        assert_eq!(told.take(), ["watch a Changed"], "that is more than was asked for");
+        assert_eq!(recorded.take(), ["watch a Changed"], "that is more than was asked for");
         watchers.moved(|_| true);
-        assert_eq!(told.take(), ["watch a Changed"]);
+        assert_eq!(recorded.take(), ["watch a Changed"]);
         assert!(is_woken(&change) && ends.iter().all(is_woken), "all read again");
         watchers.wake(&id, false);
         assert_eq!((is_woken(&change), is_woken(&ends[0])), (true, false));
         drop((ends, change));
-        assert_eq!(told.take(), ["unwatch a"]);
+        assert_eq!(recorded.take(), ["unwatch a"]);
     }
 
     #[test]
     fn remote_waiters_are_notified_until_they_leave() {
-        let told = Told::default();
-        let watchers = Watchers::new(told.clone());
+        let recorded = RecordingNotifier::default();
+        let watchers = Watchers::new(recorded.clone());
         let [a, b] = ["a", "b"].map(|id| InstanceId::parse(id).expect("an id"));
         watchers.watch_from(NodeId(2), &a, Until::Ended);
         watchers.watch_from(NodeId(2), &a, Until::Ended);
         watchers.watch_from(NodeId(3), &a, Until::Changed);
         watchers.watch_from(NodeId(3), &b, Until::Changed);
         watchers.changed(&a, Some(StatusName::Running));
-        assert_eq!(told.take(), ["3: a false"]);
+        assert_eq!(recorded.take(), ["3: a false"]);
         watchers.changed(&a, None);
-        assert_eq!(told.take(), ["2: a true", "3: a true"]);
+        assert_eq!(recorded.take(), ["2: a true", "3: a true"]);
         watchers.unwatch_from(NodeId(2), &a);
         watchers.not_led(|instance| *instance == b);
         watchers.changed(&a, None);
         watchers.changed(&b, None);
-        assert_eq!(told.take(), ["3: a true"]);
+        assert_eq!(recorded.take(), ["3: a true"]);
         watchers.lost(NodeId(3));
-        assert_eq!((watchers.count(), told.take().len()), (0, 0));
+        assert_eq!((watchers.count(), recorded.take().len()), (0, 0));
     }
 }

@@ -149,7 +149,7 @@ mod tests {
     struct Narrow(Mutex<(usize, Vec<u64>)>, AtomicBool);
 
     impl Narrow {
-        fn room(&self, frames: usize) {
+        fn set_capacity(&self, frames: usize) {
             self.0.lock().expect("no panic").0 = frames;
         }
 
@@ -164,10 +164,10 @@ mod tests {
         }
 
         fn send(&self, _to: NodeId, _lane: Lane, frame: Frame) -> bool {
-            let mut inside = self.0.lock().expect("no panic");
-            let (true, Some(Kind::WorkerGone(gone))) = (inside.0 > 0, frame.kind) else { return false };
-            inside.0 -= 1;
-            inside.1.push(gone.worker);
+            let mut inner = self.0.lock().expect("no panic");
+            let (true, Some(Kind::WorkerGone(gone))) = (inner.0 > 0, frame.kind) else { return false };
+            inner.0 -= 1;
+            inner.1.push(gone.worker);
             true
         }
     }
@@ -175,10 +175,10 @@ mod tests {
     #[test]
     fn a_session_ends_before_a_frame_is_lost() {
         let narrow = Arc::new(Narrow::default());
-        let post = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
-        post.connected(NodeId(2));
+        let backlog = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
+        backlog.connected(NodeId(2));
         let sent = (0..).take(2 * KEPT_MAX).position(|worker| {
-            post.send(NodeId(2), Kind::WorkerGone(WorkerGone { worker }));
+            backlog.send(NodeId(2), Kind::WorkerGone(WorkerGone { worker }));
             narrow.1.load(Ordering::Relaxed)
         });
         assert_eq!(sent, Some(KEPT_MAX));
@@ -187,37 +187,37 @@ mod tests {
     #[test]
     fn frames_that_do_not_fit_are_sent_later_in_order() {
         let narrow = Arc::new(Narrow::default());
-        let post = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
+        let backlog = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
         let gone = |worker| Kind::WorkerGone(WorkerGone { worker });
         let node = NodeId(2);
-        narrow.room(1);
-        post.send(node, gone(0));
+        narrow.set_capacity(1);
+        backlog.send(node, gone(0));
         assert_eq!(narrow.taken(), [0; 0], "there is no session");
-        post.connected(node);
-        (1..=3).for_each(|worker| post.send(node, gone(worker)));
+        backlog.connected(node);
+        (1..=3).for_each(|worker| backlog.send(node, gone(worker)));
         assert_eq!(narrow.taken(), [1]);
-        narrow.room(1);
-        assert!(!post.send_now(node, gone(9)), "others wait before it");
-        post.send(node, gone(4));
-        post.catch_up();
+        narrow.set_capacity(1);
+        assert!(!backlog.send_now(node, gone(9)), "others wait before it");
+        backlog.send(node, gone(4));
+        backlog.catch_up();
         assert_eq!(narrow.taken(), [1, 2]);
-        narrow.room(9);
-        post.catch_up();
+        narrow.set_capacity(9);
+        backlog.catch_up();
         assert_eq!(narrow.taken(), [1, 2, 3, 4]);
-        assert!(post.send_now(node, gone(5)));
-        narrow.room(0);
+        assert!(backlog.send_now(node, gone(5)));
+        narrow.set_capacity(0);
         let item = bytes::Bytes::from(vec![0; FRAME_BYTES_MAX]);
-        post.send(node, Kind::Work(Work { worker: 1, item }));
-        post.send(node, gone(6));
-        narrow.room(1);
-        post.catch_up();
-        assert_eq!(narrow.taken().last(), Some(&6), "what fits into no frame keeps nothing up");
-        narrow.room(0);
-        post.send(node, gone(7));
-        post.lost(node);
-        post.connected(node);
-        narrow.room(9);
-        post.catch_up();
+        backlog.send(node, Kind::Work(Work { worker: 1, item }));
+        backlog.send(node, gone(6));
+        narrow.set_capacity(1);
+        backlog.catch_up();
+        assert_eq!(narrow.taken().last(), Some(&6), "an oversized message blocks nothing");
+        narrow.set_capacity(0);
+        backlog.send(node, gone(7));
+        backlog.lost(node);
+        backlog.connected(node);
+        narrow.set_capacity(9);
+        backlog.catch_up();
         assert_eq!(narrow.taken(), [1, 2, 3, 4, 5, 6], "the rest went with its session");
     }
 }

@@ -17,9 +17,9 @@ use super::route::Route;
 
 /// Concurrent calls per hub and node. This exceeds what saturates the runners, because calls to remote leaders mostly
 /// wait.
-const AT_ONCE: usize = 16;
+const CONCURRENCY_MAX: usize = 16;
 /// How often a running call checks whether it may be waiting for an election.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Concurrent queries within one call. Each may take two round trips between regions.
 const TOGETHER_MAX: usize = 64;
@@ -34,7 +34,7 @@ pub struct Bulk {
 impl Bulk {
     /// For a hub with these partitions.
     pub fn new(routes: Arc<[Route]>) -> Self {
-        Self { places: Arc::new(Semaphore::new(AT_ONCE)), routes }
+        Self { places: Arc::new(Semaphore::new(CONCURRENCY_MAX)), routes }
     }
 
     /// Runs `work` under a permit; `work` must not wait for another. Returns `Overloaded` without starting it if no
@@ -44,7 +44,7 @@ impl Bulk {
         let place = place.map_err(|_| Unavailable::Overloaded)?;
         let mut work = pin!(work);
         loop {
-            match timeout(LOOK_EVERY, &mut work).await {
+            match timeout(POLL_INTERVAL, &mut work).await {
                 Ok(done) => return Ok(done),
                 Err(_) if self.routes.iter().any(Route::awaits_a_leader) => break,
                 Err(_) => {}
@@ -85,7 +85,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_excess_call_waits_for_a_permit_and_is_eventually_rejected() {
         let bulk = Bulk::new(Arc::default());
-        let mut running: Vec<_> = (0..AT_ONCE).map(|_| bulk.run(pending::<()>()).boxed()).collect();
+        let mut running: Vec<_> = (0..CONCURRENCY_MAX).map(|_| bulk.run(pending::<()>()).boxed()).collect();
         assert!(running.iter_mut().all(|call| call.now_or_never().is_none()));
         assert_eq!(bulk.run(ready(())).await, Err(Unavailable::Overloaded));
         let mut next = bulk.run(ready(())).boxed();
@@ -99,7 +99,7 @@ mod tests {
         let bulk = Bulk::new([Gateway::alone("").route((HubId(1), PartitionId(0)))].into());
         tokio::select! {
             biased;
-            _ = join_all((0..AT_ONCE).map(|_| bulk.run(pending::<()>()))) => panic!("they are given up"),
+            _ = join_all((0..CONCURRENCY_MAX).map(|_| bulk.run(pending::<()>()))) => panic!("they are given up"),
             other = bulk.run(ready(())) => assert_eq!(other, Ok(())),
         }
     }

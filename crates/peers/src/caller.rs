@@ -7,17 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::id::NodeId;
 use engine::partition::effect::{Refusal, Reply};
-use partition::address::Tells;
+use partition::address::RemoteReplier;
 use partition::dispatch::{CommandSpan, Dispatch, Token};
 use partition::messages::{Outcome, Query, QueryResult, Unavailable};
 use runtime::transport::frame::FRAME_BYTES_MAX;
-use runtime::transport::frame::{Call, Kind, Told};
+use runtime::transport::frame::{Call, CallReply, Kind};
 
 use super::backlog::SendBacklog;
 use super::calls;
 
 /// The maximum reply size, leaving space for framing.
-const TOLD_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
+const REPLY_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
 /// The largest result buffered on a full session. All admitted queries together then use a quarter of the send backlog.
 const KEPT_BYTES_MAX: usize = 256;
 
@@ -36,7 +36,7 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) fn new(
-        post: &Arc<SendBacklog>,
+        backlog: &Arc<SendBacklog>,
         node: NodeId,
         call: &Call,
         answers: Option<(Dispatch, Token)>,
@@ -46,18 +46,18 @@ impl Caller {
             false => calls::outcome(&Err(Unavailable::Unknown)),
         };
         let span = answers.as_ref().and_then(|(dispatch, token)| dispatch.tracer()?.result(token));
-        Self { post: Arc::clone(post), node, call: call.call, unknown: Some(unknown), answers, span }
+        Self { post: Arc::clone(backlog), node, call: call.call, unknown: Some(unknown), answers, span }
     }
 
     /// Converts this into the reply handle for a query.
-    pub(super) fn asking(self, question: &Query) -> Box<dyn Tells<QueryResult>> {
-        if question.bytes_max().is_some() { Box::new(TakesTurns(self)) } else { Box::new(self) }
+    pub(super) fn asking(self, query: &Query) -> Box<dyn RemoteReplier<QueryResult>> {
+        if query.bytes_max().is_some() { Box::new(ReservingCaller(self)) } else { Box::new(self) }
     }
 
-    pub(super) fn say(&mut self, outcome: Bytes) {
+    pub(super) fn send_reply(&mut self, outcome: Bytes) {
         self.unknown = None;
         if self.call > 0 {
-            self.post.send(self.node, Kind::Told(Told { call: self.call, outcome }));
+            self.post.send(self.node, Kind::CallReply(CallReply { call: self.call, outcome }));
         }
     }
 
@@ -69,15 +69,15 @@ impl Caller {
 }
 
 /// Replaces a reply that exceeds the frame size, such as a page of large values, with an error.
-fn short(said: Bytes, or: impl Fn(Unavailable) -> Bytes) -> Bytes {
-    if said.len() <= TOLD_BYTES_MAX {
-        return said;
+fn short(payload: Bytes, or: impl Fn(Unavailable) -> Bytes) -> Bytes {
+    if payload.len() <= REPLY_BYTES_MAX {
+        return payload;
     }
-    or(Unavailable::TooLarge { bytes: said.len(), bytes_max: TOLD_BYTES_MAX })
+    or(Unavailable::TooLarge { bytes: payload.len(), bytes_max: REPLY_BYTES_MAX })
 }
 
-impl Tells<Outcome> for Caller {
-    fn tell(mut self: Box<Self>, outcome: Result<Outcome, Unavailable>) {
+impl RemoteReplier<Outcome> for Caller {
+    fn respond(mut self: Box<Self>, outcome: Result<Outcome, Unavailable>) {
         match (self.span.take(), &outcome) {
             (Some(span), Ok(Outcome::Partition(reply))) => span.finish::<Unavailable>(Ok(reply)),
             (Some(span), Err(why)) => span.finish(Err(why)),
@@ -89,33 +89,35 @@ impl Tells<Outcome> for Caller {
             && let Some((dispatch, token)) = &self.answers
         {
             // The gateway may upload the payloads again, or give up without notifying this node.
-            dispatch.spoilt(token);
+            dispatch.on_invalid_response(token);
         }
-        self.say(short(calls::outcome(&outcome), |why| calls::outcome(&Err(why))));
+        self.send_reply(short(calls::outcome(&outcome), |why| calls::outcome(&Err(why))));
     }
 }
 
-impl Tells<QueryResult> for Caller {
-    fn tell(mut self: Box<Self>, answer: Result<QueryResult, Unavailable>) {
-        self.say(short(calls::answer(&answer), |why| calls::answer(&Err(why))));
+impl RemoteReplier<QueryResult> for Caller {
+    fn respond(mut self: Box<Self>, answer: Result<QueryResult, Unavailable>) {
+        self.send_reply(short(calls::answer(&answer), |why| calls::answer(&Err(why))));
     }
 }
 
 /// A caller that retries with a reservation if the result is too large (`downloads`). On a congested session
 /// nearly every result is.
 #[derive(Debug)]
-struct TakesTurns(Caller);
+struct ReservingCaller(Caller);
 
-impl Tells<QueryResult> for TakesTurns {
-    fn tell(self: Box<Self>, answer: Result<QueryResult, Unavailable>) {
+impl RemoteReplier<QueryResult> for ReservingCaller {
+    fn respond(self: Box<Self>, answer: Result<QueryResult, Unavailable>) {
         let (Self(mut caller), outcome) = (*self, calls::answer(&answer));
         let bytes = outcome.len();
         if bytes <= KEPT_BYTES_MAX {
-            caller.say(outcome);
-        } else if caller.post.send_now(caller.node, Kind::Told(Told { call: caller.call, outcome })) {
+            caller.send_reply(outcome);
+        } else if caller.post.send_now(caller.node, Kind::CallReply(CallReply { call: caller.call, outcome }))
+        {
             caller.unknown = None;
         } else {
-            caller.say(calls::answer(&Err(Unavailable::TooLarge { bytes, bytes_max: KEPT_BYTES_MAX })));
+            caller
+                .send_reply(calls::answer(&Err(Unavailable::TooLarge { bytes, bytes_max: KEPT_BYTES_MAX })));
         }
     }
 }
@@ -125,7 +127,7 @@ impl Drop for Caller {
     fn drop(&mut self) {
         if let Some(unknown) = self.unknown.take() {
             self.unanswered();
-            self.say(unknown);
+            self.send_reply(unknown);
         }
     }
 }
@@ -150,17 +152,17 @@ mod tests {
 
     #[test]
     fn thousands_of_medium_sized_results_do_not_close_a_full_session() {
-        let post = Arc::new(SendBacklog::new(Links::new(Arc::new(Full))));
-        post.connected(NodeId(2));
+        let backlog = Arc::new(SendBacklog::new(Links::new(Arc::new(Full))));
+        backlog.connected(NodeId(2));
         let events = vec![RecordedEvent { event: vec![0; 60_000].into(), visible: true }];
         let answer = QueryResult::History(Some(HistoryPage { execution: String::new(), events, next: None }));
         let within = Query::Within(64 << 10, Box::new(Query::Counts));
-        for (question, lasts) in [(within, true), (Query::Counts, false)] {
+        for (query, lasts) in [(within, true), (Query::Counts, false)] {
             for call in 1..2_000 {
-                let caller = Caller::new(&post, NodeId(2), &Call { call, ..Call::default() }, None);
-                caller.asking(&question).tell(Ok(answer.clone()));
+                let caller = Caller::new(&backlog, NodeId(2), &Call { call, ..Call::default() }, None);
+                caller.asking(&query).respond(Ok(answer.clone()));
             }
-            assert_eq!(post.has_sessions(), lasts, "{question:?}");
+            assert_eq!(backlog.has_sessions(), lasts, "{query:?}");
         }
     }
 }

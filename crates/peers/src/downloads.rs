@@ -29,19 +29,19 @@ impl Downloads {
     /// available within the hold time.
     pub async fn ask<Asking: Future<Output = Result<QueryResult, Unavailable>>>(
         &self,
-        question: Query,
+        query: Query,
         ask: impl Fn(Query) -> Asking,
     ) -> Result<QueryResult, Unavailable> {
-        let bytes = match ask(question.clone().within(PAYLOAD_BYTES_MIN)).await {
+        let bytes = match ask(query.clone().within(PAYLOAD_BYTES_MIN)).await {
             Err(Unavailable::TooLarge { bytes, .. }) => u32::try_from(bytes).unwrap_or(u32::MAX),
-            told => return told,
+            outcome => return outcome,
         };
         // Boxed, because most results are small.
         Box::pin(async {
-            let room = tokio::time::timeout_at(hold::until(), self.0.acquire_many(bytes.min(BYTES_MAX)));
-            let _room = room.await.map_err(|_| Unavailable::Overloaded)?;
+            let permit = tokio::time::timeout_at(hold::until(), self.0.acquire_many(bytes.min(BYTES_MAX)));
+            let _permit = permit.await.map_err(|_| Unavailable::Overloaded)?;
             // No size limit this time, or a growing history would never fit.
-            hold::briefly(ask(question)).await
+            hold::briefly(ask(query)).await
         })
         .await
     }
@@ -61,8 +61,8 @@ mod tests {
     #[tokio::test]
     async fn large_results_wait_for_budget_and_small_ones_do_not() {
         let (downloads, coming) = (Downloads::default(), &Cell::new(0));
-        let large = |question: Query| async move {
-            if let Some(bytes_max) = question.bytes_max() {
+        let large = |query: Query| async move {
+            if let Some(bytes_max) = query.bytes_max() {
                 return Err(Unavailable::TooLarge { bytes: 10 << 20, bytes_max });
             }
             coming.set(coming.get() + 1);
@@ -71,7 +71,7 @@ mod tests {
         let mut reads: Vec<_> = (0..9).map(|_| Box::pin(downloads.ask(ASKED, large))).collect();
         for expected in [2, 3, 4] {
             assert!(reads.iter_mut().all(|read| read.now_or_never().is_none()));
-            assert_eq!(coming.get(), expected, "two at once, and another for each that is given up");
+            assert_eq!(coming.get(), expected, "two at once, and another for each cancelled one");
             drop(reads.remove(0));
         }
         let short = downloads.ask(ASKED, |_| ready(Ok(QueryResult::Instance(None))));

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use engine::catalog::LIMITS_SINCE;
 use engine::id::{HubId, InstanceId, NodeId, PartitionId};
 use partition::address::{Address, Waiting};
-use partition::dispatch::{Dispatch, HandOutId, Token, Worker};
+use partition::dispatch::{DeliveryId, Dispatch, Token, Worker};
 use partition::mailbox::Admission;
 use partition::messages::{Event, Unavailable};
 use partition::serving::Serving;
@@ -19,7 +19,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use runtime::auth::{Action, Principal, Resource, authorize};
 use runtime::observe::codes;
 use runtime::transport::edition::Agreed;
-use runtime::transport::frame::{Call, Frame, GivenBack, Kind, Leads, QueueAdvanced, Quotas};
+use runtime::transport::frame::{
+    AbandonedItem, Call, Frame, Kind, LeaderAnnouncement, QueueAdvanced, Quotas,
+};
 use runtime::transport::links::{FrameHandler, Links, Peer};
 use tokio::sync::{Notify, watch};
 
@@ -33,7 +35,7 @@ use super::request_ids::RequestIds;
 use super::route::Route;
 use super::routing::{Key, Rank, Routing};
 use super::served_hub::ServedHub;
-use super::work::{Items, WorkerRegistry, given_back, hubs_of};
+use super::work::{Items, WorkerRegistry, hubs_of, on_abandoned};
 
 /// A node's state for forwarding calls and work to and from its peers.
 #[derive(Debug)]
@@ -47,7 +49,7 @@ pub struct Gateway {
     pub(super) services: Services,
     pub(super) lost_quorums: watch::Sender<BTreeSet<Key>>,
     numbering: RequestIds,
-    desk: WorkerRegistry,
+    registry: WorkerRegistry,
     downloads: Downloads,
     served: RwLock<Served>,
     /// The node lease and the disk-full gauge, once the node has provided them.
@@ -84,18 +86,18 @@ impl Gateway {
         me: NodeId,
         site: &str,
         links: Links,
-        (numbering, asking): (RequestIds, PendingCalls),
+        (numbering, pending_calls): (RequestIds, PendingCalls),
     ) -> Arc<Self> {
         Arc::new(Self {
             me,
             site: site.to_owned(),
             post: Arc::new(SendBacklog::new(links)),
             routing: Routing::default(),
-            asking,
+            asking: pending_calls,
             services: Services::default(),
             lost_quorums: watch::Sender::default(),
             numbering,
-            desk: WorkerRegistry::default(),
+            registry: WorkerRegistry::default(),
             downloads: Downloads::default(),
             served: RwLock::default(),
             able: OnceLock::new(),
@@ -181,7 +183,7 @@ impl Gateway {
     }
 
     /// Sets the handler for `Raft`, `Rows`, `RowsTaken`, `CatalogMoved`, `Hears`, `Hold`, lease and lineage frames. It
-    /// also gets `Leads`, `Leaving` and session events, after the gateway. Only the first call has an effect.
+    /// also gets `LeaderAnnouncement`, `Leaving` and session events, after the gateway. Only the first call has an effect.
     pub fn set_replicas(&self, replicas: Arc<dyn FrameHandler>) {
         drop(self.replicas.set(replicas));
     }
@@ -204,7 +206,7 @@ impl Gateway {
     /// Makes a closed hub accept local and remote workers again.
     pub fn reopen_hub(&self, hub: &ServedHub) {
         hub.dispatch().reopen();
-        self.desk.reopened(hub, &self.post);
+        self.registry.reopened(hub, &self.post);
     }
 
     /// Stops serving peers' calls to a hub.
@@ -268,21 +270,21 @@ impl Gateway {
         Items::connect(self, hub, worker)
     }
 
-    pub(super) fn desk(&self) -> &WorkerRegistry {
-        &self.desk
+    pub(super) fn registry(&self) -> &WorkerRegistry {
+        &self.registry
     }
 
     /// Notes a worker's response before it is forwarded.
     pub fn answered(&self, dispatch: &Dispatch, token: &Token) {
         if !self.is_alone() {
-            self.came_through(self.me, dispatch, token);
+            self.on_response_via(self.me, dispatch, token);
         }
     }
 
     /// Handles a response that arrived through `node`. Behind a load balancer its worker may be connected to another
     /// node, which must free the slot.
-    fn came_through(&self, node: NodeId, dispatch: &Dispatch, token: &Token) {
-        let limiter = self.desk.answered(token).filter(|_| dispatch.has_timeouts());
+    fn on_response_via(&self, node: NodeId, dispatch: &Dispatch, token: &Token) {
+        let limiter = self.registry.answered(token).filter(|_| dispatch.has_timeouts());
         // Each node sees only its own deliveries, and would take time in the worker's queue for running time.
         for (to, hand_out) in limiter.into_iter().flat_map(|limiter| limiter.queued_behind(token)) {
             if to == self.me {
@@ -293,7 +295,7 @@ impl Gateway {
         }
         if let Some(holder) = dispatch.holder(token).filter(|holder| *holder != node) {
             let (hub, token) = (token.hub.0, dispatch.sign(token));
-            self.send(holder, Kind::GivenBack(GivenBack { hub, token, ..GivenBack::default() }));
+            self.send(holder, Kind::Abandoned(AbandonedItem { hub, token, ..AbandonedItem::default() }));
         }
     }
 
@@ -310,13 +312,13 @@ impl Gateway {
                 }
                 leaders
             };
-            self.desk.divide(self.me, hub, leaders, &self.post);
+            self.registry.divide(self.me, hub, leaders, &self.post);
         }
     }
 
     /// See [`WorkerRegistry::pace`].
     pub(super) fn pace(&self, worker: u64) {
-        self.desk.pace(worker, &self.post);
+        self.registry.pace(worker, &self.post);
     }
 
     /// Handles a change or loss of these partitions' leaders.
@@ -338,21 +340,21 @@ impl Gateway {
     }
 
     pub(super) fn begins(&self, key: Key, rank: Rank, address: &Address) {
-        let told = self.routing.begins(key, rank, address.clone());
-        self.desk.led_by(key, (rank, self.me));
-        self.tell_all(told, &leads(key, rank, false));
+        let recipients = self.routing.begins(key, rank, address.clone());
+        self.registry.led_by(key, (rank, self.me));
+        self.broadcast(recipients, &leads(key, rank, false));
         self.divide(key.0);
     }
 
     pub(super) fn ended(&self, key: Key, rank: Rank) {
-        let told = self.routing.ended(key, rank);
-        self.tell_all(told, &leads(key, rank, true));
+        let recipients = self.routing.ended(key, rank);
+        self.broadcast(recipients, &leads(key, rank, true));
         self.divide(key.0);
     }
 
-    fn tell_all(&self, told: Vec<NodeId>, leads: &Leads) {
-        for node in told {
-            self.send(node, Kind::Leads(leads.clone()));
+    fn broadcast(&self, recipients: Vec<NodeId>, leads: &LeaderAnnouncement) {
+        for node in recipients {
+            self.send(node, Kind::LeaderAnnouncement(leads.clone()));
         }
     }
 
@@ -360,11 +362,11 @@ impl Gateway {
     fn introduce(&self, node: NodeId) {
         let said = self.routing.led_here();
         for (key, rank) in &said {
-            self.send(node, Kind::Leads(leads(*key, *rank, false)));
+            self.send(node, Kind::LeaderAnnouncement(leads(*key, *rank, false)));
         }
         let still = self.routing.led_here();
         for (key, rank) in said.iter().filter(|led| !still.contains(led)) {
-            self.send(node, Kind::Leads(leads(*key, *rank, true)));
+            self.send(node, Kind::LeaderAnnouncement(leads(*key, *rank, true)));
         }
     }
 
@@ -382,7 +384,7 @@ impl Gateway {
 
     /// Records a frame's edition. Until it is persisted, rejects frames that could reach the WAL or the tables.
     fn can_keep(&self, frame: &Frame) -> bool {
-        self.agreed().hear(frame.agreed);
+        self.agreed().raise_to(frame.agreed);
         frame.agreed <= self.agreed().edition()
             || !matches!(frame.kind, Some(Kind::Raft(_) | Kind::Rows(_) | Kind::Call(_) | Kind::NodeCall(_)))
     }
@@ -400,7 +402,7 @@ impl Gateway {
                 true => calls::answer(&Err(why)),
                 false => calls::outcome(&Err(why)),
             };
-            Caller::new(&self.post, from, call, None).say(outcome);
+            Caller::new(&self.post, from, call, None).send_reply(outcome);
         }
     }
 
@@ -411,18 +413,18 @@ impl Gateway {
         call: &Call,
         (address, target): (&Address, &Target),
     ) -> Result<(), Unavailable> {
-        let senseless = |why: Malformed| {
+        let malformed = |why: Malformed| {
             tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %from, %why, "received a malformed request from a peer");
             Unavailable::Halted(format!("its node could not decode the request: {why}"))
         };
         let enter = || target.admission.enter().ok_or(Unavailable::Overloaded);
         if call.request.is_empty() {
-            let question = calls::read_question(call.question.clone()).map_err(senseless)?;
-            let caller = Caller::new(&self.post, from, call, None).asking(&question);
-            address.question(Box::new(question), Waiting::elsewhere(enter()?, caller));
+            let query = calls::decode_query(call.query.clone()).map_err(malformed)?;
+            let caller = Caller::new(&self.post, from, call, None).asking(&query);
+            address.submit_query(Box::new(query), Waiting::elsewhere(enter()?, caller));
             return Ok(());
         }
-        let request = calls::read_request(call.request.clone()).map_err(senseless)?;
+        let request = calls::read_request(call.request.clone()).map_err(malformed)?;
         if call.call == 0 {
             address.send(Event::asked(request, None));
             return Ok(());
@@ -430,7 +432,7 @@ impl Gateway {
         let admitted = enter()?;
         let answers = target.dispatch.as_ref().and_then(|dispatch| {
             let token = dispatch.token(&call.token).ok()?;
-            self.came_through(from, dispatch, &token);
+            self.on_response_via(from, dispatch, &token);
             dispatch.answered(&token);
             Some((dispatch.clone(), token))
         });
@@ -444,7 +446,7 @@ impl Gateway {
         self.post.lost(node);
         let led = self.routing.lost(node);
         self.asking.lost(node);
-        self.desk.lost(node);
+        self.registry.lost(node);
         let served = self.served.read().unwrap_or_else(PoisonError::into_inner);
         let hubs: Vec<Arc<ServedHub>> = served.hubs.values().cloned().collect();
         drop(served);
@@ -452,11 +454,11 @@ impl Gateway {
         self.moved(&led);
     }
 
-    fn leads(&self, from: NodeId, leads: &Leads) {
-        if self.routing.heard(from, leads) {
+    fn leads(&self, from: NodeId, leads: &LeaderAnnouncement) {
+        if self.routing.on_announcement(from, leads) {
             let key = (HubId(leads.hub), PartitionId(leads.partition));
             if !leads.ended {
-                self.desk.led_by(key, (Rank { lineage: leads.lineage, term: leads.term }, from));
+                self.registry.led_by(key, (Rank { lineage: leads.lineage, term: leads.term }, from));
                 self.with_hub(leads.hub, |hub| hub.dispatch().led_elsewhere(key.1));
             }
             self.moved(&[key]);
@@ -495,37 +497,37 @@ impl FrameHandler for Gateway {
         self.replicas.get().inspect(|replicas| replicas.connected(peer));
     }
 
-    fn heard(&self, from: NodeId, frame: Frame) {
+    fn on_frame(&self, from: NodeId, frame: Frame) {
         if !Self::may(from) || !self.can_keep(&frame) {
             return;
         }
         match frame.kind {
-            Some(Kind::Leads(ref leads)) => {
+            Some(Kind::LeaderAnnouncement(ref leads)) => {
                 self.leads(from, leads);
-                self.replicas.get().inspect(|replicas| replicas.heard(from, frame));
+                self.replicas.get().inspect(|replicas| replicas.on_frame(from, frame));
             }
             Some(Kind::Leaving(_)) => {
-                self.moved(&self.routing.leads_no_more(from));
-                self.replicas.get().inspect(|replicas| replicas.heard(from, frame));
+                self.moved(&self.routing.clear_leaderships(from));
+                self.replicas.get().inspect(|replicas| replicas.on_frame(from, frame));
             }
             Some(Kind::Call(call)) => self.called(from, &call),
             Some(Kind::NodeCall(call)) => self.accept_node_call(from, call),
-            Some(Kind::Told(told)) => self.asking.told(from, told),
-            Some(Kind::WorkerGone(gone)) => self.desk.far_gone(from, gone.worker),
-            Some(Kind::Work(work)) => self.desk.work(from, work, |hub| self.hub(hub), &self.post),
+            Some(Kind::CallReply(outcome)) => self.asking.reply(from, outcome),
+            Some(Kind::WorkerGone(gone)) => self.registry.far_gone(from, gone.worker),
+            Some(Kind::Work(work)) => self.registry.work(from, work, |hub| self.hub(hub), &self.post),
             Some(Kind::Worker(worker)) => {
-                self.with_hub(worker.hub, |hub| self.desk.far_worker(from, hub, worker, &self.post));
+                self.with_hub(worker.hub, |hub| self.registry.far_worker(from, hub, worker, &self.post));
             }
-            Some(Kind::GivenBack(back)) => self.with_hub(back.hub, |hub| {
+            Some(Kind::Abandoned(back)) => self.with_hub(back.hub, |hub| {
                 if let Ok(token) = hub.dispatch().token(&back.token) {
-                    self.came_through(from, hub.dispatch(), &token);
+                    self.on_response_via(from, hub.dispatch(), &token);
                 }
-                given_back(hub, &back);
+                on_abandoned(hub, &back);
             }),
             Some(Kind::QuotaRequest(usage)) => self.grant_quotas(from, &usage),
             Some(Kind::QuotaGrant(it)) => self.with_hub(it.hub, |hub| hub.dispatch().quotas_granted(&it)),
             Some(Kind::QueueAdvanced(it)) => {
-                self.with_hub(it.hub, |hub| hub.dispatch().queue_advanced(HandOutId(it.hand_out)));
+                self.with_hub(it.hub, |hub| hub.dispatch().queue_advanced(DeliveryId(it.hand_out)));
             }
             Some(Kind::Watch(watch)) => {
                 let until = if watch.until_ended { Until::Ended } else { Until::Changed };
@@ -545,14 +547,14 @@ impl FrameHandler for Gateway {
                 | Kind::Rows(_)
                 | Kind::RowsTaken(_)
                 | Kind::CatalogMoved(_)
-                | Kind::Hears(_)
+                | Kind::PeerStatus(_)
                 | Kind::Hold(_)
-                | Kind::AsksLease(_)
-                | Kind::GrantsLease(_)
+                | Kind::NodeLeaseRequest(_)
+                | Kind::NodeLeaseGrant(_)
                 | Kind::Begins(_)
                 | Kind::Began(_),
             ) => {
-                self.replicas.get().inspect(|replicas| replicas.heard(from, frame));
+                self.replicas.get().inspect(|replicas| replicas.on_frame(from, frame));
             }
             // A frame from a later version.
             None => {}
@@ -570,6 +572,6 @@ impl FrameHandler for Gateway {
     }
 }
 
-fn leads((hub, partition): Key, rank: Rank, ended: bool) -> Leads {
-    Leads { hub: hub.0, partition: partition.0, lineage: rank.lineage, term: rank.term, ended }
+fn leads((hub, partition): Key, rank: Rank, ended: bool) -> LeaderAnnouncement {
+    LeaderAnnouncement { hub: hub.0, partition: partition.0, lineage: rank.lineage, term: rank.term, ended }
 }

@@ -13,7 +13,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use engine::id::{Epoch, HubId, NodeId, PartitionId};
-use partition::dispatch::{BACKLOG_BYTES_MAX, HandOutId, Kind, PerKind, Task, Token};
+use partition::dispatch::{BACKLOG_BYTES_MAX, DeliveryId, Kind, PerKind, Task, Token};
 use partition::mutants;
 
 use super::routing::Rank;
@@ -22,7 +22,7 @@ use super::routing::Rank;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Out {
     hub: HubId,
-    hand_out: HandOutId,
+    hand_out: DeliveryId,
     partition: PartitionId,
     epoch: Epoch,
     kind: Kind,
@@ -97,13 +97,13 @@ impl WorkerLimiter {
     /// Releases the items of a node that has stopped dispatching. Other nodes redeliver them.
     #[must_use = "nobody holds these any more"]
     pub(super) fn gone(&self, node: NodeId) -> Vec<Out> {
-        let mut inside = self.lock();
-        inside.shares.remove(&node);
+        let mut inner = self.lock();
+        inner.shares.remove(&node);
         let (gone, stays): (VecDeque<Item>, VecDeque<Item>) =
-            std::mem::take(&mut inside.waiting).into_iter().partition(|item| item.from == node);
-        inside.waiting = stays;
-        let out = inside.out.remove(&node).unwrap_or_default();
-        inside.wake();
+            std::mem::take(&mut inner.waiting).into_iter().partition(|item| item.from == node);
+        inner.waiting = stays;
+        let out = inner.out.remove(&node).unwrap_or_default();
+        inner.wake();
         let out = Kind::ALL.into_iter().flat_map(|kind| out.of(kind).clone());
         gone.into_iter().filter_map(|item| item.out).chain(out).collect()
     }
@@ -111,25 +111,25 @@ impl WorkerLimiter {
     /// Records a partition's new leader. Other nodes have forgotten their deliveries for it.
     #[must_use = "nobody hears of their answers"]
     pub(super) fn led_by(&self, partition: PartitionId, (rank, node): (Rank, NodeId)) -> Vec<Out> {
-        let mut inside = self.lock();
+        let mut inner = self.lock();
         let mut gone = Vec::new();
-        if inside.leaders.get(&partition).is_some_and(|(known, _)| *known > rank) {
+        if inner.leaders.get(&partition).is_some_and(|(known, _)| *known > rank) {
             return gone;
         }
-        inside.leaders.insert(partition, (rank, node));
-        inside.waiting.retain(|item| {
+        inner.leaders.insert(partition, (rank, node));
+        inner.waiting.retain(|item| {
             let forgotten = item.out.filter(|out| item.from != node && out.partition == partition);
             gone.extend(forgotten);
             forgotten.is_none()
         });
-        for outs in inside.out.iter_mut().filter(|(from, _)| **from != node).map(|(_, outs)| outs) {
+        for outs in inner.out.iter_mut().filter(|(from, _)| **from != node).map(|(_, outs)| outs) {
             for kind in Kind::ALL {
                 let outs = outs.of_mut(kind);
                 gone.extend(outs.iter().filter(|out| out.partition == partition).copied());
                 outs.retain(|out| out.partition != partition);
             }
         }
-        inside.wake();
+        inner.wake();
         gone
     }
 
@@ -137,46 +137,46 @@ impl WorkerLimiter {
     /// elsewhere.
     #[must_use = "an item that is not taken must be given back"]
     pub(super) fn arrived(&self, from: NodeId, token: Option<&Token>, bytes: Bytes) -> (bool, Vec<Out>) {
-        let mut inside = self.lock();
+        let mut inner = self.lock();
         let out = token.map(Out::from);
         // An item in flight during a leader change would never be reported as completed.
         let is_forgotten = |out: Out| {
-            let leader = inside.leaders.get(&out.partition);
+            let leader = inner.leaders.get(&out.partition);
             leader.is_some_and(|(rank, node)| *node != from && *rank > Rank::from(out.epoch))
         };
-        if inside.waiting.len() >= WAITING_MAX || out.is_some_and(is_forgotten) {
+        if inner.waiting.len() >= WAITING_MAX || out.is_some_and(is_forgotten) {
             return (false, Vec::new());
         }
-        let done = out.map_or_else(Vec::new, |out| inside.clip(from, out.kind));
-        inside.waiting.push_back(Item { from, out, bytes });
-        inside.is_behind |=
-            inside.waiting.iter().map(|item| item.bytes.len()).sum::<usize>() > BACKLOG_BYTES_MAX;
-        inside.wake();
+        let done = out.map_or_else(Vec::new, |out| inner.clip(from, out.kind));
+        inner.waiting.push_back(Item { from, out, bytes });
+        inner.is_behind |=
+            inner.waiting.iter().map(|item| item.bytes.len()).sum::<usize>() > BACKLOG_BYTES_MAX;
+        inner.wake();
         (true, done)
     }
 
     /// Releases a completed or abandoned item.
     pub(super) fn answered(&self, token: &Token) {
         let out = Out::from(token);
-        let mut inside = self.lock();
-        let had = inside.out.values_mut().any(|outs| outs.of_mut(out.kind).remove(&out));
-        if had && !inside.waiting.is_empty() {
-            inside.wake();
+        let mut inner = self.lock();
+        let had = inner.out.values_mut().any(|outs| outs.of_mut(out.kind).remove(&out));
+        if had && !inner.waiting.is_empty() {
+            inner.wake();
         }
     }
 
     /// Each node's first activity that may have been waiting for this completed one.
-    pub(super) fn queued_behind(&self, token: &Token) -> BTreeMap<NodeId, HandOutId> {
+    pub(super) fn queued_behind(&self, token: &Token) -> BTreeMap<NodeId, DeliveryId> {
         let (completed, mut first) = (Out::from(token), BTreeMap::new());
         if completed.kind != Kind::Activity {
             return first;
         }
-        let mut inside = self.lock();
-        if let Some(position) = inside.queued.iter().position(|(_, out)| *out == completed) {
-            inside.queued.drain(..=position);
+        let mut inner = self.lock();
+        if let Some(position) = inner.queued.iter().position(|(_, out)| *out == completed) {
+            inner.queued.drain(..=position);
         }
-        let waiting = inside.waiting.iter().filter_map(|item| Some((item.from, item.out?)));
-        for (node, out) in inside.queued.iter().copied().chain(waiting) {
+        let waiting = inner.waiting.iter().filter_map(|item| Some((item.from, item.out?)));
+        for (node, out) in inner.queued.iter().copied().chain(waiting) {
             if out.kind == Kind::Activity {
                 first.entry(node).or_insert(out.hand_out);
             }
@@ -191,31 +191,31 @@ impl WorkerLimiter {
 
     /// Whether the worker has no in-flight or waiting items.
     pub(super) fn is_empty(&self) -> bool {
-        let inside = self.lock();
-        let has_none = |kind| inside.used(kind) == 0;
-        inside.waiting.is_empty() && [Kind::Turn, Kind::Activity, Kind::Batch].into_iter().all(has_none)
+        let inner = self.lock();
+        let has_none = |kind| inner.used(kind) == 0;
+        inner.waiting.is_empty() && [Kind::Turn, Kind::Activity, Kind::Batch].into_iter().all(has_none)
     }
 
     /// The next item for which the worker has a slot. Otherwise registers `stream` for a wakeup.
     pub(super) fn next(&self, stream: &Waker) -> Option<Bytes> {
-        let mut inside = self.lock();
-        let next = (0..inside.waiting.len()).find(|index| {
-            let out = inside.waiting.get(*index).and_then(|item| item.out);
-            let has_slot = |out: Out| inside.used(out.kind) < *inside.slots.of(out.kind);
+        let mut inner = self.lock();
+        let next = (0..inner.waiting.len()).find(|index| {
+            let out = inner.waiting.get(*index).and_then(|item| item.out);
+            let has_slot = |out: Out| inner.used(out.kind) < *inner.slots.of(out.kind);
             out.is_none_or(has_slot) || mutants::active("worker-has-more-than-its-slots")
         });
-        let Some(item) = next.and_then(|index| inside.waiting.remove(index)) else {
-            (inside.stream, inside.is_behind) = (Some(stream.clone()), false);
+        let Some(item) = next.and_then(|index| inner.waiting.remove(index)) else {
+            (inner.stream, inner.is_behind) = (Some(stream.clone()), false);
             return None;
         };
         if let Some(out) = item.out {
-            inside.out.entry(item.from).or_default().of_mut(out.kind).insert(out);
+            inner.out.entry(item.from).or_default().of_mut(out.kind).insert(out);
             if out.kind == Kind::Activity {
                 // One more, because a completion frees its slot before `queued_behind` looks for it.
-                if inside.queued.len() > inside.slots.activities as usize {
-                    inside.queued.pop_front();
+                if inner.queued.len() > inner.slots.activities as usize {
+                    inner.queued.pop_front();
                 }
-                inside.queued.push_back((item.from, out));
+                inner.queued.push_back((item.from, out));
             }
         }
         Some(item.bytes)
@@ -266,7 +266,7 @@ mod tests {
             execution: String::new(),
             task: Task::Batch { turn: 1, delivered: 1 },
             attempt: 1,
-            hand_out: HandOutId(hand_out),
+            hand_out: DeliveryId(hand_out),
         }
     }
 
@@ -316,7 +316,7 @@ mod tests {
         arrives(&gate, THERE, &token(1, 0));
         assert_eq!(next(&gate), Some(1));
         arrives(&gate, THERE, &token(2, 0));
-        assert_eq!(next(&gate), Some(2), "its board has one slot, so the first is done");
+        assert_eq!(next(&gate), Some(2), "its matcher has one slot, so the first is done");
     }
 
     #[test]

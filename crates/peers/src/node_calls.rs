@@ -9,7 +9,7 @@ use engine::id::NodeId;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use prost::Message;
-use runtime::transport::frame::{self, Kind, Told};
+use runtime::transport::frame::{self, CallReply, Kind};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot};
@@ -172,7 +172,7 @@ impl Gateway {
             }
             let pending =
                 self.call_with(to, |call| Kind::NodeCall(frame::NodeCall { call, service, body }))?;
-            Reply::decode(timeout(within, pending.told()).await.ok()??).ok()?.body
+            Reply::decode(timeout(within, pending.reply()).await.ok()??).ok()?.body
         })
     }
 
@@ -198,6 +198,6 @@ impl Gateway {
     }
 
     fn reply(&self, node: NodeId, call: u64, body: Option<Bytes>) {
-        self.send(node, Kind::Told(Told { call, outcome: Reply { body }.encode_to_vec().into() }));
+        self.send(node, Kind::CallReply(CallReply { call, outcome: Reply { body }.encode_to_vec().into() }));
     }
 }

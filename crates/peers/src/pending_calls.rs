@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use engine::id::NodeId;
 use platform::entropy::Entropy;
-use runtime::transport::frame::{Kind, Told};
+use runtime::transport::frame::{CallReply, Kind};
 use tokio::sync::oneshot;
 
 use super::backlog::SendBacklog;
@@ -25,7 +25,7 @@ pub(super) struct PendingCalls {
 #[derive(Debug)]
 struct Open {
     node: NodeId,
-    told: oneshot::Sender<Bytes>,
+    reply: oneshot::Sender<Bytes>,
 }
 
 /// A pending call, which is unregistered on drop.
@@ -33,7 +33,7 @@ struct Open {
 pub(super) struct Called<'a> {
     asking: &'a PendingCalls,
     number: u64,
-    told: oneshot::Receiver<Bytes>,
+    reply: oneshot::Receiver<Bytes>,
 }
 
 impl PendingCalls {
@@ -49,26 +49,26 @@ impl PendingCalls {
     /// Sends the frame that is built from a new call number; `None`: it was not sent.
     pub(super) fn call(
         &self,
-        post: &SendBacklog,
+        backlog: &SendBacklog,
         node: NodeId,
         frame: impl FnOnce(u64) -> Kind,
     ) -> Option<Called<'_>> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
-        let (told, receiver) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         // Register before sending, so that a session ending in between fails this call.
-        self.lock().insert(number, Open { node, told });
-        let called = Called { asking: self, number, told: receiver };
-        post.send_now(node, frame(number)).then_some(called)
+        self.lock().insert(number, Open { node, reply: sender });
+        let called = Called { asking: self, number, reply: receiver };
+        backlog.send_now(node, frame(number)).then_some(called)
     }
 
     /// Completes a call with its reply.
-    pub(super) fn told(&self, from: NodeId, told: Told) {
+    pub(super) fn reply(&self, from: NodeId, outcome: CallReply) {
         let mut open = self.lock();
-        if open.get(&told.call).is_some_and(|open| open.node == from)
-            && let Some(called) = open.remove(&told.call)
+        if open.get(&outcome.call).is_some_and(|open| open.node == from)
+            && let Some(called) = open.remove(&outcome.call)
         {
             // The caller may have stopped waiting.
-            drop(called.told.send(told.outcome));
+            drop(called.reply.send(outcome.outcome));
         }
     }
 
@@ -80,8 +80,8 @@ impl PendingCalls {
 
 impl Called<'_> {
     /// Waits for the reply; `None` if the session ended.
-    pub(super) async fn told(mut self) -> Option<Bytes> {
-        (&mut self.told).await.ok()
+    pub(super) async fn reply(mut self) -> Option<Bytes> {
+        (&mut self.reply).await.ok()
     }
 }
 

@@ -23,7 +23,7 @@ impl Refusal {
 
     /// A refusal received from a peer. An unknown code, or a message that is not one line of text, is sanitised for
     /// logging.
-    pub(super) fn told(code: &str, text: &str) -> Self {
+    pub(super) fn from_peer(code: &str, text: &str) -> Self {
         let known = codes::find(code).filter(|known| known.id == code);
         let plain = text.chars().filter(|character| !character.is_control()).take(TEXT_MAX).collect();
         Self { code: known.unwrap_or(&codes::PEER_NONSENSE), text: plain }
@@ -42,10 +42,10 @@ mod tests {
 
     #[test]
     fn a_peers_refusal_is_sanitised_for_logging() {
-        let told = Refusal::told("OL-5012", &format!("a\nb{}", "x".repeat(1_000)));
-        assert_eq!(told.code, &codes::PEER_OTHER_CLUSTER);
-        assert_eq!(told.text.len(), TEXT_MAX);
-        assert!(told.text.starts_with("abx"));
-        assert_eq!(Refusal::told("5012", "").code, &codes::PEER_NONSENSE);
+        let refusal = Refusal::from_peer("OL-5012", &format!("a\nb{}", "x".repeat(1_000)));
+        assert_eq!(refusal.code, &codes::PEER_OTHER_CLUSTER);
+        assert_eq!(refusal.text.len(), TEXT_MAX);
+        assert!(refusal.text.starts_with("abx"));
+        assert_eq!(Refusal::from_peer("5012", "").code, &codes::PEER_NONSENSE);
     }
 }

@@ -32,9 +32,9 @@ use crate::hold::LEADER_WAIT;
 /// Covers up to two seconds to detect a lost leader, plus the election.
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 /// A frame may have been lost if its session ends within this time.
-const SESSION_DOUBTED: Duration = Duration::from_secs(30);
+const SESSION_LOSS_WINDOW: Duration = Duration::from_secs(30);
 /// How long an abandoned item waits for its leader to become reachable.
-const KEPT_BACK_MAX: Duration = Duration::from_secs(60 * 60);
+const ABANDON_WAIT_MAX: Duration = Duration::from_secs(60 * 60);
 /// How long to wait for a replaced leader's reply. It may know a call's outcome, which its successor does not.
 const LAST_WORD_WAIT: Duration = Duration::from_secs(1);
 /// Delay before retrying a node that replied that it is not the leader.
@@ -51,23 +51,23 @@ pub struct Route {
 }
 
 /// A command or query for a partition.
-pub trait Asked: Clone + Send + Sync + 'static {
+pub trait PartitionRequest: Clone + Send + Sync + 'static {
     /// The reply type.
-    type Told: Send + 'static;
+    type Response: Send + 'static;
     /// The error for a lost reply.
     const LOST: Unavailable;
 
-    fn post(self: Box<Self>, address: &Address, waiting: Waiting<Self::Told>);
+    fn post(self: Box<Self>, address: &Address, waiting: Waiting<Self::Response>);
     fn put(&self, call: &mut frame::Call);
-    fn read(told: Bytes) -> Result<Result<Self::Told, Unavailable>, Malformed>;
+    fn read(outcome: Bytes) -> Result<Result<Self::Response, Unavailable>, Malformed>;
     /// Whether it is safe to retry. Call this before the first attempt.
     fn may_repeat(&mut self, numbering: &RequestIds) -> bool;
     /// Marks it as the retry of an attempt that may have been applied.
     fn is_repeated(&mut self);
 }
 
-impl Asked for Request {
-    type Told = Outcome;
+impl PartitionRequest for Request {
+    type Response = Outcome;
     const LOST: Unavailable = Unavailable::Unknown;
 
     fn post(self: Box<Self>, address: &Address, waiting: Waiting<Outcome>) {
@@ -78,8 +78,8 @@ impl Asked for Request {
         call.request = calls::request(self);
     }
 
-    fn read(told: Bytes) -> Result<Result<Outcome, Unavailable>, Malformed> {
-        calls::read_outcome(told)
+    fn read(outcome: Bytes) -> Result<Result<Outcome, Unavailable>, Malformed> {
+        calls::read_outcome(outcome)
     }
 
     fn may_repeat(&mut self, numbering: &RequestIds) -> bool {
@@ -97,20 +97,20 @@ impl Asked for Request {
     }
 }
 
-impl Asked for Query {
-    type Told = QueryResult;
+impl PartitionRequest for Query {
+    type Response = QueryResult;
     const LOST: Unavailable = Unavailable::NotLeading;
 
     fn post(self: Box<Self>, address: &Address, waiting: Waiting<QueryResult>) {
-        address.question(self, waiting);
+        address.submit_query(self, waiting);
     }
 
     fn put(&self, call: &mut frame::Call) {
-        call.question = calls::question(self);
+        call.query = calls::encode_query(self);
     }
 
-    fn read(told: Bytes) -> Result<Result<QueryResult, Unavailable>, Malformed> {
-        calls::read_answer(told)
+    fn read(outcome: Bytes) -> Result<Result<QueryResult, Unavailable>, Malformed> {
+        calls::read_answer(outcome)
     }
 
     fn may_repeat(&mut self, _: &RequestIds) -> bool {
@@ -127,15 +127,15 @@ pub struct Answered<'a> {
     pub token: &'a Token,
 }
 
-enum Posted<A: Asked> {
+enum Posted<A: PartitionRequest> {
     /// Sent to the local replica. In a cluster, a copy is kept for retries.
-    Here(oneshot::Receiver<Result<A::Told, Unavailable>>, Option<Box<A>>),
+    Here(oneshot::Receiver<Result<A::Response, Unavailable>>, Option<Box<A>>),
     /// Not sent, because this node is not the leader.
     Back(Box<A>),
 }
 
 /// A query or command in flight.
-struct Going<'a, A> {
+struct InFlightRequest<'a, A> {
     admission: &'a Admission,
     asked: Box<A>,
     answered: Option<Answered<'a>>,
@@ -147,14 +147,14 @@ struct Going<'a, A> {
     repeat_until: Instant,
 }
 
-impl<A> Going<'_, A> {
+impl<A> InFlightRequest<'_, A> {
     /// The deadline for further attempts.
     fn until(&self, may_have_happened: bool) -> Instant {
         if may_have_happened { self.held_until.min(self.repeat_until) } else { self.held_until }
     }
 
     /// Whether this error may be retried with another leader.
-    fn goes_on(&self, why: &Unavailable) -> bool {
+    fn is_retryable(&self, why: &Unavailable) -> bool {
         match why {
             Unavailable::NotLeading | Unavailable::NotServing => true,
             Unavailable::Unknown => self.may_repeat,
@@ -207,11 +207,11 @@ impl Route {
     }
 
     /// Waits until a matching node leads.
-    async fn until_led_by(&self, is_meant: impl Fn(NodeId) -> bool) {
+    async fn until_led_by(&self, is_match: impl Fn(NodeId) -> bool) {
         let (mut leading, me) = (self.leading.clone(), self.gateway.me());
         let is = |leading: &Leading| match leading {
-            Leading::Here { .. } => is_meant(me),
-            Leading::At { node, .. } => is_meant(*node),
+            Leading::Here { .. } => is_match(me),
+            Leading::At { node, .. } => is_match(*node),
             Leading::Nobody => false,
         };
         if leading.wait_for(is).await.is_err() {
@@ -242,18 +242,18 @@ impl Route {
         self.leads_within(LEADER_WAIT).await
     }
 
-    /// Waits for a leader, for at most `patience`.
-    pub async fn leads_within(&self, patience: Duration) -> Result<(), Unavailable> {
+    /// Waits for a leader, for at most `timeout`.
+    pub async fn leads_within(&self, timeout: Duration) -> Result<(), Unavailable> {
         let mut leading = self.leading.clone();
         let led = leading.wait_for(|leading| !matches!(leading, Leading::Nobody));
-        match tokio::time::timeout(patience, led).await {
+        match tokio::time::timeout(timeout, led).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Unavailable::NotLeading),
         }
     }
 
     /// Sends a command without waiting for its outcome. It may be lost.
-    pub fn tell(&self, request: Request) {
+    pub fn send_one_way(&self, request: Request) {
         let node = match &*self.leading.borrow() {
             Leading::Nobody => return,
             Leading::Here { address, .. } => {
@@ -275,14 +275,14 @@ impl Route {
     }
 
     /// Sends a command or query to the leader, and returns once the outcome is committed.
-    pub fn ask<A: Asked>(
+    pub fn ask<A: PartitionRequest>(
         &self,
         admission: &Admission,
-        asked: A,
+        request: A,
         answered: Option<Answered<'_>>,
-    ) -> impl Future<Output = Result<A::Told, Unavailable>> + Send {
+    ) -> impl Future<Output = Result<A::Response, Unavailable>> + Send {
         // It is posted in a box anyway, and boxing early keeps the waiting futures small.
-        self.ask_boxed(admission, Box::new(asked), answered)
+        self.ask_boxed(admission, Box::new(request), answered)
     }
 
     /// Like [`Self::ask`], with the query's own result type.
@@ -294,28 +294,37 @@ impl Route {
         Q::output(self.ask::<Query>(admission, query.into(), None).await)
     }
 
-    async fn ask_boxed<A: Asked>(
+    async fn ask_boxed<A: PartitionRequest>(
         &self,
         admission: &Admission,
-        mut asked: Box<A>,
+        mut request: Box<A>,
         answered: Option<Answered<'_>>,
-    ) -> Result<A::Told, Unavailable> {
-        let may_repeat = asked.may_repeat(self.gateway.numbering());
+    ) -> Result<A::Response, Unavailable> {
+        let may_repeat = request.may_repeat(self.gateway.numbering());
         let (held_until, repeat_until) = (hold::until(), hold::repeat_until());
-        let going = |asked| Going { admission, asked, answered, may_repeat, held_until, repeat_until };
+        let attempt = |request| InFlightRequest {
+            admission,
+            asked: request,
+            answered,
+            may_repeat,
+            held_until,
+            repeat_until,
+        };
         let mut unknown = false;
-        let going = match self.post(admission, asked)? {
-            Posted::Here(told, copy) => match (self.told_here(told, A::LOST).await, copy.map(going)) {
-                (Err(why), Some(going)) if going.goes_on(&why) => {
-                    unknown = why == Unavailable::Unknown;
-                    going
+        let attempt = match self.post(admission, request)? {
+            Posted::Here(reply, copy) => {
+                match (self.await_local_reply(reply, A::LOST).await, copy.map(attempt)) {
+                    (Err(why), Some(attempt)) if attempt.is_retryable(&why) => {
+                        unknown = why == Unavailable::Unknown;
+                        attempt
+                    }
+                    (reply, _) => return reply,
                 }
-                (told, _) => return told,
-            },
-            Posted::Back(asked) => going(asked),
+            }
+            Posted::Back(request) => attempt(request),
         };
         // Boxed, so that calls to a local leader do not pay for the size of this future.
-        Box::pin(self.retry(going, unknown)).await
+        Box::pin(self.retry(attempt, unknown)).await
     }
 
     /// Sends worker results, one for each token. A local leader gets them as one message. Otherwise, and after
@@ -329,24 +338,31 @@ impl Route {
     ) -> Outcomes {
         let (held_until, repeat_until) = (hold::until(), hold::repeat_until());
         let posted = self.at_home(|address| {
-            let (waiting, told) = Waiting::new(admission.enter_many(requests.len())?);
+            let (waiting, reply) = Waiting::new(admission.enter_many(requests.len())?);
             // Without other nodes nothing is retried.
             let sent = if self.gateway.is_alone() { std::mem::take(&mut requests) } else { requests.clone() };
             address.ask_all(sent, waiting);
-            Some(told)
+            Some(reply)
         });
         let outcomes = match posted.flatten() {
-            Some(told) => self.told_here(told, Unavailable::Unknown).await,
+            Some(reply) => self.await_local_reply(reply, Unavailable::Unknown).await,
             None => Err(Unavailable::NotLeading),
         };
         let mut outcomes = outcomes.unwrap_or_else(|why| vec![Err(why); tokens.len()]);
         let mut retries = Vec::new();
-        for ((asked, token), outcome) in requests.into_iter().zip(tokens).zip(&mut outcomes) {
+        for ((request, token), outcome) in requests.into_iter().zip(tokens).zip(&mut outcomes) {
             let answered = Some(Answered { dispatch, token });
             // The partition deduplicates worker results.
-            let going = Going { admission, asked, answered, may_repeat: true, held_until, repeat_until };
-            if outcome.as_ref().is_err_and(|why| going.goes_on(why)) {
-                retries.push(self.retry_into(going, outcome));
+            let attempt = InFlightRequest {
+                admission,
+                asked: request,
+                answered,
+                may_repeat: true,
+                held_until,
+                repeat_until,
+            };
+            if outcome.as_ref().is_err_and(|why| attempt.is_retryable(why)) {
+                retries.push(self.retry_into(attempt, outcome));
             }
         }
         join_all(retries).await;
@@ -354,70 +370,82 @@ impl Route {
     }
 
     /// Replaces a failed attempt's outcome with the final one.
-    async fn retry_into(&self, going: Going<'_, Request>, outcome: &mut Result<Outcome, Unavailable>) {
+    async fn retry_into(
+        &self,
+        attempt: InFlightRequest<'_, Request>,
+        outcome: &mut Result<Outcome, Unavailable>,
+    ) {
         let unknown = matches!(outcome, Err(Unavailable::Unknown));
-        *outcome = self.retry(going, unknown).await;
+        *outcome = self.retry(attempt, unknown).await;
     }
 
     /// Follows the leader until the hold ends. `unknown`: an earlier attempt may have been applied.
-    async fn retry<A: Asked>(&self, going: Going<'_, A>, mut unknown: bool) -> Result<A::Told, Unavailable> {
-        let held_until = going.held_until;
-        let going = self.ask_until(going, &mut unknown);
-        match tokio::time::timeout_at(held_until, going).await.unwrap_or(Err(Unavailable::NotLeading)) {
+    async fn retry<A: PartitionRequest>(
+        &self,
+        attempt: InFlightRequest<'_, A>,
+        mut unknown: bool,
+    ) -> Result<A::Response, Unavailable> {
+        let held_until = attempt.held_until;
+        let attempt = self.ask_until(attempt, &mut unknown);
+        match tokio::time::timeout_at(held_until, attempt).await.unwrap_or(Err(Unavailable::NotLeading)) {
             // The last leader has changed nothing, but one before it may have.
             Err(_) if unknown => Err(A::LOST),
             Err(Unavailable::NotLeading) if !self.gateway.serves() => Err(Unavailable::NotServing),
             // No other replica leads either, so their disks are full too.
             Err(Unavailable::NotLeading) if self.gateway.is_full(self.key) => Err(Unavailable::DiskFull),
-            told => told,
+            outcome => outcome,
         }
     }
 
-    fn post<A: Asked>(&self, admission: &Admission, asked: Box<A>) -> Result<Posted<A>, Unavailable> {
+    fn post<A: PartitionRequest>(
+        &self,
+        admission: &Admission,
+        request: Box<A>,
+    ) -> Result<Posted<A>, Unavailable> {
         let leading = self.leading.borrow();
-        let Leading::Here { address, .. } = &*leading else { return Ok(Posted::Back(asked)) };
+        let Leading::Here { address, .. } = &*leading else { return Ok(Posted::Back(request)) };
         let admitted = admission.enter().ok_or(Unavailable::Overloaded)?;
-        let (waiting, told) = Waiting::new(admitted);
-        let copy = (!self.gateway.is_alone()).then(|| asked.clone());
-        asked.post(address, waiting);
-        Ok(Posted::Here(told, copy))
+        let (waiting, reply) = Waiting::new(admitted);
+        let copy = (!self.gateway.is_alone()).then(|| request.clone());
+        request.post(address, waiting);
+        Ok(Posted::Here(reply, copy))
     }
 
     /// Waits for the local replica's reply. If its runner stops or stalls, the outcome is unknown.
-    async fn told_here<T>(
+    async fn await_local_reply<T>(
         &self,
-        told: oneshot::Receiver<Result<T, Unavailable>>,
+        reply: oneshot::Receiver<Result<T, Unavailable>>,
         lost: Unavailable,
     ) -> Result<T, Unavailable> {
-        let told = match self.gateway.is_alone() {
-            true => Some(told.await),
-            false => Box::pin(self.unless_replaced(self.gateway.me(), told)).await,
+        let reply = match self.gateway.is_alone() {
+            true => Some(reply.await),
+            false => Box::pin(self.unless_replaced(self.gateway.me(), reply)).await,
         };
-        told.and_then(Result::ok).unwrap_or(Err(lost))
+        reply.and_then(Result::ok).unwrap_or(Err(lost))
     }
 
     /// Waits for the reply of a node's replica. `None` if it was replaced as leader without replying, which can happen
     /// while its node stays reachable.
-    async fn unless_replaced<T>(&self, node: NodeId, told: impl Future<Output = T>) -> Option<T> {
+    async fn unless_replaced<T>(&self, node: NodeId, reply: impl Future<Output = T>) -> Option<T> {
         let replaced = async {
             self.until_led_by(|leader| leader != node).await;
             tokio::time::sleep(LAST_WORD_WAIT).await;
         };
         tokio::select! {
             biased;
-            told = told => Some(told),
+            reply = reply => Some(reply),
             () = replaced => None,
         }
     }
 
     /// Retries until there is a reply. `unknown` is set while an attempt may have been applied.
-    async fn ask_until<A: Asked>(
+    async fn ask_until<A: PartitionRequest>(
         &self,
-        mut going: Going<'_, A>,
+        mut attempt: InFlightRequest<'_, A>,
         unknown: &mut bool,
-    ) -> Result<A::Told, Unavailable> {
+    ) -> Result<A::Response, Unavailable> {
         let mut leading = self.leading.clone();
-        while !hold::is_over(going.until(*unknown)) {
+        while !hold::is_over(attempt.until(*unknown)) {
             let node = match &*leading.borrow_and_update() {
                 Leading::Here { .. } => Some(None),
                 Leading::At { node, .. } => Some(Some(*node)),
@@ -425,34 +453,34 @@ impl Route {
             };
             let before = *unknown;
             if before {
-                going.asked.is_repeated();
+                attempt.asked.is_repeated();
             } else {
-                going.repeat_until = hold::repeat_until();
+                attempt.repeat_until = hold::repeat_until();
             }
-            let told = match node {
+            let reply = match node {
                 None => {
                     let changed = tokio::select! {
                         biased;
-                        changed = tokio::time::timeout_at(going.until(before), leading.changed()) => changed,
+                        changed = tokio::time::timeout_at(attempt.until(before), leading.changed()) => changed,
                         () = Box::pin(self.gateway.until_quorum_lost(self.key)) => break,
                     };
                     changed.ok().and_then(Result::ok).ok_or(Unavailable::NotLeading)?;
                     continue;
                 }
-                Some(None) => match self.post(going.admission, going.asked.clone()) {
-                    Ok(Posted::Here(told, _)) => {
+                Some(None) => match self.post(attempt.admission, attempt.asked.clone()) {
+                    Ok(Posted::Here(reply, _)) => {
                         *unknown = true;
-                        self.told_here(told, A::LOST).await
+                        self.await_local_reply(reply, A::LOST).await
                     }
                     Ok(Posted::Back(_)) => continue,
                     Err(why) => Err(why),
                 },
-                Some(Some(node)) => self.call(node, &going, unknown).await,
+                Some(Some(node)) => self.call(node, &attempt, unknown).await,
             };
-            *unknown = before || matches!(told, Err(Unavailable::Unknown));
-            match told {
-                Err(why) if going.goes_on(&why) => {}
-                told => return told,
+            *unknown = before || matches!(reply, Err(Unavailable::Unknown));
+            match reply {
+                Err(why) if attempt.is_retryable(&why) => {}
+                reply => return reply,
             }
             // The node is not the leader, and its reply may arrive before the routing update.
             if let Ok(Err(_hub_is_gone)) = tokio::time::timeout(AGAIN, leading.changed()).await {
@@ -462,46 +490,46 @@ impl Route {
         Err(Unavailable::NotLeading)
     }
 
-    async fn call<A: Asked>(
+    async fn call<A: PartitionRequest>(
         &self,
         node: NodeId,
-        going: &Going<'_, A>,
+        attempt: &InFlightRequest<'_, A>,
         unknown: &mut bool,
-    ) -> Result<A::Told, Unavailable> {
-        let _admitted = going.admission.enter().ok_or(Unavailable::Overloaded)?;
+    ) -> Result<A::Response, Unavailable> {
+        let _admitted = attempt.admission.enter().ok_or(Unavailable::Overloaded)?;
         let mut call = self.empty_call();
-        going.asked.put(&mut call);
-        if let Some(Answered { dispatch, token }) = going.answered {
+        attempt.asked.put(&mut call);
+        if let Some(Answered { dispatch, token }) = attempt.answered {
             call.token = dispatch.sign(token);
         }
         let called = self.gateway.call(node, call).ok_or(Unavailable::NotLeading)?;
         *unknown = true;
-        let told = self.unless_replaced(node, called.told()).await.flatten().ok_or(A::LOST)?;
-        A::read(told).unwrap_or_else(|malformed| {
+        let outcome = self.unless_replaced(node, called.reply()).await.flatten().ok_or(A::LOST)?;
+        A::read(outcome).unwrap_or_else(|malformed| {
             tracing::warn!(code = codes::PEER_MISUNDERSTOOD.id, %node, %malformed, "received a malformed response from a peer");
             Err(A::LOST)
         })
     }
 
     /// Returns an item to the remote leader. `false` if there is none.
-    pub fn gives_back(&self, Answered { dispatch, token }: Answered<'_>, spoilt: bool) -> bool {
+    pub fn abandon_remote(&self, Answered { dispatch, token }: Answered<'_>, is_invalid: bool) -> bool {
         let token = || dispatch.sign(token);
-        self.send_back(|back| frame::GivenBack { token: token(), spoilt, ..back })
+        self.send_back(|back| frame::AbandonedItem { token: token(), is_invalid, ..back })
     }
 
-    /// Like [`Self::gives_back`], for an item whose worker reported `name` as unregistered.
-    pub fn gives_back_lacked(&self, Answered { dispatch, token }: Answered<'_>, name: &str) -> bool {
+    /// Like [`Self::abandon_remote`], for an item whose worker reported `name` as unregistered.
+    pub fn abandon_unregistered(&self, Answered { dispatch, token }: Answered<'_>, name: &str) -> bool {
         let token = || dispatch.sign(token);
-        self.send_back(|back| frame::GivenBack { token: token(), lacked: name.to_owned(), ..back })
+        self.send_back(|back| frame::AbandonedItem { token: token(), unregistered: name.to_owned(), ..back })
     }
 
-    /// Like [`Self::gives_back`], for a turn whose response had no token.
-    pub fn gives_back_unnamed(&self, instance: &InstanceId) -> bool {
-        self.send_back(|back| frame::GivenBack { instance: instance.as_str().to_owned(), ..back })
+    /// Like [`Self::abandon_remote`], for a turn whose response had no token.
+    pub fn abandon_tokenless(&self, instance: &InstanceId) -> bool {
+        self.send_back(|back| frame::AbandonedItem { instance: instance.as_str().to_owned(), ..back })
     }
 
-    fn send_back(&self, fill: impl FnOnce(frame::GivenBack) -> frame::GivenBack) -> bool {
-        let back = || fill(frame::GivenBack { hub: self.key.0.0, ..frame::GivenBack::default() });
+    fn send_back(&self, fill: impl FnOnce(frame::AbandonedItem) -> frame::AbandonedItem) -> bool {
+        let back = || fill(frame::AbandonedItem { hub: self.key.0.0, ..frame::AbandonedItem::default() });
         let Some(node) = self.is_at() else {
             if !self.is_led() && !self.gateway.is_alone() {
                 self.send_back_later(back());
@@ -513,16 +541,16 @@ impl Route {
         if !back.token.is_empty() {
             self.send_back_again(back.clone());
         }
-        self.gateway.send(node, frame::Kind::GivenBack(back));
+        self.gateway.send(node, frame::Kind::Abandoned(back));
         true
     }
 
     /// The session may be dead already, and the worker's stream at another node: nothing else would free the item.
-    fn send_back_again(&self, back: frame::GivenBack) {
+    fn send_back_again(&self, back: frame::AbandonedItem) {
         let (mut route, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
         route.leading.mark_unchanged();
         runtime.spawn(async move {
-            if let Ok(Ok(())) = tokio::time::timeout(SESSION_DOUBTED, route.leading.changed()).await {
+            if let Ok(Ok(())) = tokio::time::timeout(SESSION_LOSS_WINDOW, route.leading.changed()).await {
                 route.send_back_later(back);
             }
         });
@@ -530,11 +558,11 @@ impl Route {
 
     /// The dispatching node may still lead while unreachable from here, and may reach the worker through
     /// another node.
-    fn send_back_later(&self, back: frame::GivenBack) {
+    fn send_back_later(&self, back: frame::AbandonedItem) {
         let (route, Ok(runtime)) = (self.clone(), tokio::runtime::Handle::try_current()) else { return };
         runtime.spawn(async move {
-            if let (Ok(()), Some(node)) = (route.leads_within(KEPT_BACK_MAX).await, route.is_at()) {
-                route.gateway.send(node, frame::Kind::GivenBack(back));
+            if let (Ok(()), Some(node)) = (route.leads_within(ABANDON_WAIT_MAX).await, route.is_at()) {
+                route.gateway.send(node, frame::Kind::Abandoned(back));
             }
         });
     }

@@ -12,7 +12,7 @@ use partition::address::Address;
 use partition::dispatch::Coordinator;
 use partition::mutants;
 use runtime::observe::codes;
-use runtime::transport::frame::Leads;
+use runtime::transport::frame::LeaderAnnouncement;
 use tokio::sync::watch;
 
 /// A partition of a hub; hub 0 is the catalog.
@@ -73,7 +73,7 @@ impl<H> Holder<H> {
 ///
 /// Invariant: `highest` never falls, and `holder` and `rival` led in `highest`.
 #[derive(Debug, Clone)]
-struct Known<H> {
+struct KnownLeader<H> {
     highest: Rank,
     holder: Option<Holder<H>>,
     /// A second leader of the same rank: one of the two was restored from an older copy and elected itself. It takes
@@ -81,13 +81,13 @@ struct Known<H> {
     rival: Option<NodeId>,
 }
 
-impl<H> Default for Known<H> {
+impl<H> Default for KnownLeader<H> {
     fn default() -> Self {
         Self { highest: Rank::default(), holder: None, rival: None }
     }
 }
 
-impl<H> Known<H> {
+impl<H> KnownLeader<H> {
     /// Records a leader, and returns whether that changed the entry.
     fn begins(&mut self, holder: Holder<H>, rank: Rank) -> bool {
         if rank < self.highest && !mutants::active("older-leader-comes-back") {
@@ -134,7 +134,7 @@ impl<H> Known<H> {
     }
 }
 
-impl Known<Address> {
+impl KnownLeader<Address> {
     fn leading(&self) -> Leading {
         let rank = self.highest;
         match &self.holder {
@@ -147,19 +147,19 @@ impl Known<Address> {
 
 #[derive(Debug)]
 struct Entry {
-    known: Known<Address>,
-    told: watch::Sender<Leading>,
+    known: KnownLeader<Address>,
+    updates: watch::Sender<Leading>,
 }
 
 impl Default for Entry {
     fn default() -> Self {
-        Self { known: Known::default(), told: watch::channel(Leading::Nobody).0 }
+        Self { known: KnownLeader::default(), updates: watch::channel(Leading::Nobody).0 }
     }
 }
 
 impl Entry {
-    fn tell(&self) {
-        self.told.send_replace(self.known.leading());
+    fn publish(&self) {
+        self.updates.send_replace(self.known.leading());
     }
 }
 
@@ -190,7 +190,7 @@ impl Routing {
 
     /// Subscribes to a partition's leader.
     pub(super) fn of(&self, key: Key) -> watch::Receiver<Leading> {
-        self.lock().entries.entry(key).or_default().told.subscribe()
+        self.lock().entries.entry(key).or_default().updates.subscribe()
     }
 
     /// Drops all entries of a hub.
@@ -200,43 +200,43 @@ impl Routing {
 
     /// Records the start of a local leadership. Returns the peers to notify.
     pub(super) fn begins(&self, key: Key, rank: Rank, address: Address) -> Vec<NodeId> {
-        let mut inside = self.lock();
-        let entry = inside.entries.entry(key).or_default();
+        let mut inner = self.lock();
+        let entry = inner.entries.entry(key).or_default();
         if entry.known.begins(Holder::Here(address), rank) {
-            entry.tell();
+            entry.publish();
         }
-        inside.connected.iter().copied().collect()
+        inner.connected.iter().copied().collect()
     }
 
     /// Records the end of a local leadership. Returns the peers to notify.
     pub(super) fn ended(&self, key: Key, rank: Rank) -> Vec<NodeId> {
-        let mut inside = self.lock();
-        if let Some(entry) = inside.entries.get_mut(&key)
+        let mut inner = self.lock();
+        if let Some(entry) = inner.entries.get_mut(&key)
             && entry.known.ended(None, rank)
         {
-            entry.tell();
+            entry.publish();
         }
-        inside.connected.iter().copied().collect()
+        inner.connected.iter().copied().collect()
     }
 
     /// Applies a peer's leadership announcement. Returns whether anything changed.
-    pub(super) fn heard(&self, from: NodeId, leads: &Leads) -> bool {
+    pub(super) fn on_announcement(&self, from: NodeId, leads: &LeaderAnnouncement) -> bool {
         let key = (HubId(leads.hub), PartitionId(leads.partition));
         let rank = Rank { lineage: leads.lineage, term: leads.term };
-        let mut inside = self.lock();
+        let mut inner = self.lock();
         // An end for an unknown partition comes from a removed hub, which the peer drops later than this node.
         let is_kept =
-            inside.entries.contains_key(&key) || (inside.entries.len() < PARTITIONS_MAX && !leads.ended);
+            inner.entries.contains_key(&key) || (inner.entries.len() < PARTITIONS_MAX && !leads.ended);
         if leads.partition >= engine::catalog::PARTITIONS_MAX || !is_kept {
             return false;
         }
-        let entry = inside.entries.entry(key).or_default();
+        let entry = inner.entries.entry(key).or_default();
         let moved = match leads.ended {
             true => entry.known.ended(Some(from), rank),
             false => entry.known.begins(Holder::Node(from), rank),
         };
         if moved {
-            entry.tell();
+            entry.publish();
         } else if !leads.ended && rank == entry.known.highest {
             let (code, hub, partition) = (codes::ROWS_DISPUTED.id, leads.hub, leads.partition);
             tracing::error!(
@@ -258,15 +258,15 @@ impl Routing {
     /// Records a node as unreachable. Returns the partitions that it led.
     pub(super) fn lost(&self, node: NodeId) -> Vec<Key> {
         self.lock().connected.remove(&node);
-        self.leads_no_more(node)
+        self.clear_leaderships(node)
     }
 
     /// Clears a node's leaderships. Returns the partitions that it led.
-    pub(super) fn leads_no_more(&self, node: NodeId) -> Vec<Key> {
-        let mut inside = self.lock();
-        let led = inside.entries.iter_mut().filter_map(|(key, entry)| {
+    pub(super) fn clear_leaderships(&self, node: NodeId) -> Vec<Key> {
+        let mut inner = self.lock();
+        let led = inner.entries.iter_mut().filter_map(|(key, entry)| {
             entry.known.lost(node).then(|| {
-                entry.tell();
+                entry.publish();
                 *key
             })
         });
@@ -275,8 +275,8 @@ impl Routing {
 
     /// The nodes that lead a hub's partitions.
     pub(super) fn leaders(&self, hub: HubId) -> Leaders {
-        let inside = self.lock();
-        let of_hub = inside.entries.range((hub, PartitionId(0))..=(hub, PartitionId(u32::MAX)));
+        let inner = self.lock();
+        let of_hub = inner.entries.range((hub, PartitionId(0))..=(hub, PartitionId(u32::MAX)));
         let mut leaders = Leaders::default();
         for (_, entry) in of_hub {
             match entry.known.holder {
@@ -292,8 +292,8 @@ impl Routing {
 
     /// The node that divides a hub's limits.
     pub(super) fn coordinator(&self, hub: HubId) -> Coordinator {
-        let inside = self.lock();
-        let mut of_hub = inside.entries.range((hub, PartitionId(0))..=(hub, PartitionId(u32::MAX)));
+        let inner = self.lock();
+        let mut of_hub = inner.entries.range((hub, PartitionId(0))..=(hub, PartitionId(u32::MAX)));
         match of_hub.find_map(|(_, entry)| entry.known.holder.as_ref()) {
             Some(Holder::Here(_)) => Coordinator::Local,
             Some(Holder::Node(node)) => Coordinator::Remote(*node),
@@ -303,12 +303,12 @@ impl Routing {
 
     /// The partitions that this node leads.
     pub(super) fn led_here(&self) -> Vec<(Key, Rank)> {
-        let inside = self.lock();
+        let inner = self.lock();
         let here = |(key, entry): (&Key, &Entry)| match entry.known.holder {
             Some(Holder::Here(_)) => Some((*key, entry.known.highest)),
             Some(Holder::Node(_)) | None => None,
         };
-        inside.entries.iter().filter_map(here).collect()
+        inner.entries.iter().filter_map(here).collect()
     }
 }
 
@@ -324,11 +324,11 @@ mod tests {
 
     /// One node's start and end announcements, in order. Leadership rotates each term among three nodes, of which the
     /// first is this one.
-    fn said_by(who: u64) -> Vec<(u64, bool)> {
+    fn announcements_of(who: u64) -> Vec<(u64, bool)> {
         (1..=RANKS).filter(|term| term % 3 == who).flat_map(|term| [(term, false), (term, true)]).collect()
     }
 
-    fn say(known: &mut Known<()>, who: u64, (term, ended): (u64, bool)) {
+    fn apply_announcement(known: &mut KnownLeader<()>, who: u64, (term, ended): (u64, bool)) {
         let holder = if who == 0 { Holder::Here(()) } else { Holder::Node(NodeId(who)) };
         match ended {
             true => known.ended(holder.node(), rank(term)),
@@ -337,7 +337,7 @@ mod tests {
     }
 
     /// Checks every interleaving of three nodes' announcements.
-    fn every_order(left: &[Vec<(u64, bool)>; 3], known: &Known<()>, check: &impl Fn(&Known<()>)) {
+    fn every_order(left: &[Vec<(u64, bool)>; 3], known: &KnownLeader<()>, check: &impl Fn(&KnownLeader<()>)) {
         if left.iter().all(Vec::is_empty) {
             return check(known);
         }
@@ -346,36 +346,36 @@ mod tests {
             if left[who].is_empty() {
                 continue;
             }
-            let said = left[who].remove(0);
+            let announcement = left[who].remove(0);
             let mut known = known.clone();
-            say(&mut known, u64::try_from(who).expect("few"), said);
+            apply_announcement(&mut known, u64::try_from(who).expect("few"), announcement);
             every_order(&left, &known, check);
         }
     }
 
     #[test]
     fn the_latest_leader_wins_in_any_order_of_announcements() {
-        let mut said = [said_by(0), said_by(1), said_by(2)];
-        every_order(&said, &Known::default(), &|known| {
+        let mut announcements = [announcements_of(0), announcements_of(1), announcements_of(2)];
+        every_order(&announcements, &KnownLeader::default(), &|known| {
             assert_eq!((known.highest, &known.holder), (rank(RANKS), &None), "all have ended");
         });
-        // The last leadership, of node 1, goes on.
-        assert_eq!(said[1].pop(), Some((RANKS, true)));
-        every_order(&said, &Known::default(), &|known| {
+        // The last leadership, of node 1, continues.
+        assert_eq!(announcements[1].pop(), Some((RANKS, true)));
+        every_order(&announcements, &KnownLeader::default(), &|known| {
             assert_eq!(known.holder, Some(Holder::Node(NodeId(1))));
         });
     }
 
     #[test]
     fn a_node_that_is_lost_leads_nothing_and_an_older_leader_does_not_come_back() {
-        let mut known = Known::<()>::default();
+        let mut known = KnownLeader::<()>::default();
         assert!(known.begins(Holder::Node(NodeId(2)), rank(5)));
         assert!(known.begins(Holder::Node(NodeId(3)), rank(6)));
         assert!(!known.lost(NodeId(2)), "it had been replaced");
         assert!(known.lost(NodeId(3)));
         assert!(!known.begins(Holder::Node(NodeId(2)), rank(5)), "it was replaced and does not know");
         assert_eq!(known.holder, None);
-        assert!(known.begins(Holder::Node(NodeId(3)), rank(6)), "heard again, it still leads");
+        assert!(known.begins(Holder::Node(NodeId(3)), rank(6)), "reachable again, it still leads");
         let restored = Rank { lineage: 2, term: 1 };
         assert!(known.begins(Holder::Here(()), restored), "a younger lineage counts whatever its term");
         assert!(!known.ended(Some(NodeId(3)), rank(6)));
@@ -385,13 +385,13 @@ mod tests {
     #[test]
     fn announcements_for_impossible_partitions_are_ignored() {
         let routing = Routing::default();
-        let leads = Leads { hub: 1, partition: 1_024, lineage: 1, term: 1, ended: false };
-        assert!(!routing.heard(NodeId(2), &leads));
-        assert!(routing.heard(NodeId(2), &Leads { partition: 1_023, ..leads }));
+        let leads = LeaderAnnouncement { hub: 1, partition: 1_024, lineage: 1, term: 1, ended: false };
+        assert!(!routing.on_announcement(NodeId(2), &leads));
+        assert!(routing.on_announcement(NodeId(2), &LeaderAnnouncement { partition: 1_023, ..leads }));
         assert_eq!(routing.lost(NodeId(2)), [(HubId(1), PartitionId(1_023))]);
         assert!(routing.led_here().is_empty());
         routing.forget(HubId(1));
-        routing.heard(NodeId(2), &Leads { partition: 1_023, ended: true, ..leads });
+        routing.on_announcement(NodeId(2), &LeaderAnnouncement { partition: 1_023, ended: true, ..leads });
         assert!(routing.lock().entries.is_empty(), "a hub that is removed does not come back");
     }
 
@@ -413,7 +413,7 @@ mod tests {
     #[test]
     fn a_second_leader_of_one_rank_counts_only_when_the_first_is_gone() {
         for first in [Holder::Here(()), Holder::Node(NodeId(2))] {
-            let mut known = Known::default();
+            let mut known = KnownLeader::default();
             assert!(known.begins(first.clone(), rank(2)) && !known.begins(Holder::Node(NodeId(3)), rank(2)));
             let mut other = known.clone();
             assert!(!known.ended(Some(NodeId(3)), rank(2)));

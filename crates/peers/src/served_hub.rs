@@ -49,8 +49,8 @@ impl PartitionRoute for Route {
         Route::is_at(self)
     }
 
-    fn tell(&self, request: Request) {
-        Route::tell(self, request);
+    fn send_one_way(&self, request: Request) {
+        Route::send_one_way(self, request);
     }
 
     fn halted_here(&self, why: &Halt) {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use engine::id::{HubId, InstanceId, NodeId};
-use partition::watch::{Away, Until};
+use partition::watch::{RemoteNotifier, Until};
 use runtime::transport::frame::{Changed, Kind, Unwatch, Watch};
 
 use super::gateway::Gateway;
@@ -14,13 +14,13 @@ use super::route::Route;
 
 /// Connects one hub's waiters to other nodes.
 #[derive(Debug)]
-pub struct Elsewhere {
+pub struct RemoteWaiters {
     hub: HubId,
     routes: Arc<[Route]>,
     gateway: Arc<Gateway>,
 }
 
-impl Elsewhere {
+impl RemoteWaiters {
     pub fn new(hub: HubId, routes: Arc<[Route]>, gateway: Arc<Gateway>) -> Self {
         Self { hub, routes, gateway }
     }
@@ -32,7 +32,7 @@ impl Elsewhere {
     }
 }
 
-impl Away for Elsewhere {
+impl RemoteNotifier for RemoteWaiters {
     fn watch(&self, instance: &InstanceId, until: Until) {
         if let Some(node) = self.leader(instance) {
             let instance = instance.as_str().to_owned();

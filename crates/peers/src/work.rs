@@ -16,7 +16,7 @@ use engine::id::{HubId, InstanceId, NodeId};
 use partition::dispatch::{Dispatch, Past, PerKind, Reading, Slots, Token, Worker, WorkerStream};
 use prost::Message as _;
 use runtime::observe::codes;
-use runtime::transport::frame::{self, GivenBack, Kind, Work, WorkerGone};
+use runtime::transport::frame::{self, AbandonedItem, Kind, Work, WorkerGone};
 use tokio::task::AbortHandle;
 
 use super::backlog::SendBacklog;
@@ -27,7 +27,7 @@ use super::routing::{Key, Leaders, Rank};
 use super::served_hub::ServedHub;
 
 /// Retry delay for an item that found the session's queue full.
-const ROOM_AFTER: Duration = Duration::from_millis(20);
+const QUEUE_FULL_DELAY: Duration = Duration::from_millis(20);
 /// Maximum workers per hub, as on the node that they connect to.
 const WORKERS_MAX: usize = 10_000;
 
@@ -35,34 +35,34 @@ const WORKERS_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct WorkerRegistry {
     last: AtomicU64,
-    near: Mutex<BTreeMap<u64, Near>>,
-    far: Mutex<BTreeMap<(NodeId, u64), Far>>,
+    near: Mutex<BTreeMap<u64, LocalWorker>>,
+    far: Mutex<BTreeMap<(NodeId, u64), RemoteWorker>>,
     /// The worker that holds each delivery.
     holders: Mutex<BTreeMap<Out, Arc<WorkerLimiter>>>,
 }
 
 /// A worker that is connected here.
 #[derive(Debug)]
-struct Near {
+struct LocalWorker {
     hub: HubId,
     /// Its announcement to other nodes, apart from the slot share.
     worker: frame::Worker,
     slots: PerKind<u32>,
     here: Slots,
     gate: Arc<WorkerLimiter>,
-    told: BTreeMap<NodeId, PerKind<u32>>,
+    announced: BTreeMap<NodeId, PerKind<u32>>,
 }
 
 /// A worker that is connected to another node. Dropping it ends its stream.
 #[derive(Debug)]
-struct Far {
+struct RemoteWorker {
     /// Its node's latest announcement.
-    told: frame::Worker,
+    announced: frame::Worker,
     slots: Slots,
     pump: AbortHandle,
 }
 
-impl Drop for Far {
+impl Drop for RemoteWorker {
     fn drop(&mut self) {
         self.pump.abort();
     }
@@ -75,16 +75,16 @@ fn share(slots: PerKind<u32>, nodes: usize) -> PerKind<u32> {
     PerKind { turns: of(slots.turns), activities: of(slots.activities), batches: of(slots.batches) }
 }
 
-impl Near {
+impl LocalWorker {
     /// Divides its slots among the leaders.
-    fn divide(&mut self, me: NodeId, leaders: &Leaders, post: &SendBacklog) -> Vec<Out> {
+    fn divide(&mut self, me: NodeId, leaders: &Leaders, backlog: &SendBacklog) -> Vec<Out> {
         let mut dropped = Vec::new();
         let gone: Vec<NodeId> =
-            self.told.keys().filter(|node| !leaders.nodes.contains(node)).copied().collect();
+            self.announced.keys().filter(|node| !leaders.nodes.contains(node)).copied().collect();
         for node in gone {
-            self.told.remove(&node);
+            self.announced.remove(&node);
             dropped.extend(self.gate.gone(node));
-            post.send(node, Kind::WorkerGone(WorkerGone { worker: self.worker.worker }));
+            backlog.send(node, Kind::WorkerGone(WorkerGone { worker: self.worker.worker }));
         }
         let share = share(self.slots, leaders.nodes.len() + usize::from(leaders.here));
         if leaders.here {
@@ -92,15 +92,15 @@ impl Near {
             self.here.set(share);
         }
         for node in &leaders.nodes {
-            let is_new = !self.told.contains_key(node);
+            let is_new = !self.announced.contains_key(node);
             if is_new && self.slots == PerKind::default() {
                 continue;
             }
-            if self.told.insert(*node, share) == Some(share) {
+            if self.announced.insert(*node, share) == Some(share) {
                 continue;
             }
             self.gate.share(*node, share);
-            post.send(*node, self.with(share));
+            backlog.send(*node, self.with(share));
         }
         dropped
     }
@@ -116,11 +116,11 @@ impl WorkerRegistry {
         self.holders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn near(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Near>> {
+    fn near(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, LocalWorker>> {
         self.near.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn far(&self) -> std::sync::MutexGuard<'_, BTreeMap<(NodeId, u64), Far>> {
+    fn far(&self) -> std::sync::MutexGuard<'_, BTreeMap<(NodeId, u64), RemoteWorker>> {
         self.far.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -131,12 +131,12 @@ impl WorkerRegistry {
         me: NodeId,
         hub: HubId,
         leaders: impl FnOnce() -> Leaders,
-        post: &SendBacklog,
+        backlog: &SendBacklog,
     ) {
         let mut near = self.near();
         let leaders = leaders();
         let of_hub = near.values_mut().filter(|near| near.hub == hub);
-        let dropped: Vec<Out> = of_hub.flat_map(|near| near.divide(me, &leaders, post)).collect();
+        let dropped: Vec<Out> = of_hub.flat_map(|near| near.divide(me, &leaders, backlog)).collect();
         self.dropped(&dropped);
     }
 
@@ -157,7 +157,7 @@ impl WorkerRegistry {
     /// Handles a lost session: drops the node's workers, and its shares of local ones.
     pub(super) fn lost(&self, node: NodeId) {
         for near in self.near().values_mut() {
-            near.told.remove(&node);
+            near.announced.remove(&node);
             self.dropped(&near.gate.gone(node));
         }
         self.far().retain(|(of, _), _| *of != node);
@@ -188,12 +188,12 @@ impl WorkerRegistry {
 
     /// Notifies the leaders if a worker has fallen behind or caught up. The lock ensures that the last notification is
     /// current.
-    pub(super) fn pace(&self, worker: u64, post: &SendBacklog) {
+    pub(super) fn pace(&self, worker: u64, backlog: &SendBacklog) {
         let mut near = self.near();
         let Some(near) = near.get_mut(&worker) else { return };
         let is_behind = near.gate.is_behind();
         if std::mem::replace(&mut near.worker.is_behind, is_behind) != is_behind {
-            near.told.iter().for_each(|(node, share)| post.send(*node, near.with(*share)));
+            near.announced.iter().for_each(|(node, share)| backlog.send(*node, near.with(*share)));
         }
     }
 
@@ -203,10 +203,10 @@ impl WorkerRegistry {
         from: NodeId,
         work: Work,
         hub: impl FnOnce(HubId) -> Option<Arc<ServedHub>>,
-        post: &SendBacklog,
+        backlog: &SendBacklog,
     ) {
         let near = self.near();
-        let known = near.get(&work.worker).filter(|near| near.told.contains_key(&from));
+        let known = near.get(&work.worker).filter(|near| near.announced.contains_key(&from));
         // The worker has just disconnected; the dispatching node has been or will be notified.
         let Some((id, gate)) = known.map(|near| (near.hub, Arc::clone(&near.gate))) else { return };
         drop(near);
@@ -216,9 +216,10 @@ impl WorkerRegistry {
             && let Some(token) = token
         {
             let token = hub.dispatch().sign(&token);
-            post.send(from, Kind::GivenBack(GivenBack { hub: id.0, token, ..GivenBack::default() }));
+            backlog
+                .send(from, Kind::Abandoned(AbandonedItem { hub: id.0, token, ..AbandonedItem::default() }));
         }
-        self.pace(work.worker, post);
+        self.pace(work.worker, backlog);
     }
 
     /// Registers a remote worker, or updates its share.
@@ -226,18 +227,20 @@ impl WorkerRegistry {
         &self,
         from: NodeId,
         hub: &ServedHub,
-        told: frame::Worker,
-        post: &Arc<SendBacklog>,
+        worker_frame: frame::Worker,
+        backlog: &Arc<SendBacklog>,
     ) {
-        connect_far(&mut self.far(), (from, told), hub, post);
+        connect_far(&mut self.far(), (from, worker_frame), hub, backlog);
     }
 
     /// Reconnects the remote workers that were rejected because their nodes reopened the hub before this one.
-    pub(super) fn reopened(&self, hub: &ServedHub, post: &Arc<SendBacklog>) {
+    pub(super) fn reopened(&self, hub: &ServedHub, backlog: &Arc<SendBacklog>) {
         let mut far = self.far();
-        let of_hub = far.iter().filter(|(_, known)| known.told.hub == hub.id.0);
-        let of_hub: Vec<_> = of_hub.map(|((from, _), known)| (*from, known.told.clone())).collect();
-        of_hub.into_iter().for_each(|(from, told)| connect_far(&mut far, (from, told), hub, post));
+        let of_hub = far.iter().filter(|(_, known)| known.announced.hub == hub.id.0);
+        let of_hub: Vec<_> = of_hub.map(|((from, _), known)| (*from, known.announced.clone())).collect();
+        of_hub
+            .into_iter()
+            .for_each(|(from, worker_frame)| connect_far(&mut far, (from, worker_frame), hub, backlog));
     }
 
     /// Removes a remote worker.
@@ -248,22 +251,26 @@ impl WorkerRegistry {
 
 /// See [`WorkerRegistry::far_worker`].
 fn connect_far(
-    far: &mut BTreeMap<(NodeId, u64), Far>,
-    (from, told): (NodeId, frame::Worker),
+    far: &mut BTreeMap<(NodeId, u64), RemoteWorker>,
+    (from, worker_frame): (NodeId, frame::Worker),
     hub: &ServedHub,
-    post: &Arc<SendBacklog>,
+    backlog: &Arc<SendBacklog>,
 ) {
-    let key = (from, told.worker);
-    let slots = PerKind { turns: told.turns, activities: told.activities, batches: told.batches };
-    let reading = if told.is_behind { Reading::Behind } else { Reading::KeepsUp };
+    let key = (from, worker_frame.worker);
+    let slots = PerKind {
+        turns: worker_frame.turns,
+        activities: worker_frame.activities,
+        batches: worker_frame.batches,
+    };
+    let reading = if worker_frame.is_behind { Reading::Behind } else { Reading::KeepsUp };
     if let Some(known) =
-        far.get_mut(&key).filter(|known| known.slots.are_served() && known.told.hub == told.hub)
+        far.get_mut(&key).filter(|known| known.slots.are_served() && known.announced.hub == worker_frame.hub)
     {
-        known.told = told;
+        known.announced = worker_frame;
         known.slots.is(reading);
         return known.slots.set(slots);
     }
-    let filter = calls::read_filter(told.filter.clone());
+    let filter = calls::read_filter(worker_frame.filter.clone());
     let filter = match filter {
         Ok(filter) => filter,
         Err(why) => {
@@ -273,44 +280,55 @@ fn connect_far(
     if hub.dispatch().workers() >= WORKERS_MAX {
         return tracing::warn!(code = codes::TOO_MANY_WORKERS.id, %from, hub = hub.name, "too many workers");
     }
-    let asked = |slots: u32| i32::try_from(slots).unwrap_or(i32::MAX);
+    let to_wire = |slots: u32| i32::try_from(slots).unwrap_or(i32::MAX);
     let slots = PerKind {
-        turns: asked(slots.turns),
-        activities: asked(slots.activities),
-        batches: asked(slots.batches),
+        turns: to_wire(slots.turns),
+        activities: to_wire(slots.activities),
+        batches: to_wire(slots.batches),
     };
-    let at_once = if told.at_once == 0 { u32::MAX } else { told.at_once };
-    let past = match (told.streams_past, told.keeps_code) {
-        (true, true) if told.keeps_short => Past::KeptShort,
+    let concurrency_max =
+        if worker_frame.concurrency_max == 0 { u32::MAX } else { worker_frame.concurrency_max };
+    let past = match (worker_frame.streams_past, worker_frame.keeps_code) {
+        (true, true) if worker_frame.keeps_short => Past::KeptShort,
         (true, true) => Past::Kept,
         (true, false) => Past::Streamed,
         (false, _) => Past::Inline,
     };
-    let (site, app) = (told.site.clone().unwrap_or_default(), told.app.clone());
-    let worker = Worker { filter, slots, at_once, past, item_bytes_max: told.item_bytes_max, site, app };
+    let (site, app) = (worker_frame.site.clone().unwrap_or_default(), worker_frame.app.clone());
+    let worker = Worker {
+        filter,
+        slots,
+        concurrency_max,
+        past,
+        item_bytes_max: worker_frame.item_bytes_max,
+        site,
+        app,
+    };
     let stream = hub.dispatch().connect_far(worker, from);
     let slots = stream.slots();
     slots.is(reading);
-    let pump = tokio::spawn(pump(stream, Arc::clone(post), key)).abort_handle();
-    far.insert(key, Far { told, slots, pump });
+    let pump = tokio::spawn(pump(stream, Arc::clone(backlog), key)).abort_handle();
+    far.insert(key, RemoteWorker { announced: worker_frame, slots, pump });
 }
 
 /// Forwards a remote worker's items to its node until it disconnects.
-async fn pump(mut stream: WorkerStream, post: Arc<SendBacklog>, (node, worker): (NodeId, u64)) {
+async fn pump(mut stream: WorkerStream, backlog: Arc<SendBacklog>, (node, worker): (NodeId, u64)) {
     while let Some(item) = poll_fn(|context| stream.poll_next(context)).await {
         // If the session has ended, this task is about to be aborted.
-        while !post.send_now(node, Kind::Work(Work { worker, item: item.clone() })) {
-            tokio::time::sleep(ROOM_AFTER).await;
+        while !backlog.send_now(node, Kind::Work(Work { worker, item: item.clone() })) {
+            tokio::time::sleep(QUEUE_FULL_DELAY).await;
         }
     }
 }
 
 /// Handles an item from this node that a remote worker did not complete.
-pub(super) fn given_back(hub: &ServedHub, back: &GivenBack) {
+pub(super) fn on_abandoned(hub: &ServedHub, back: &AbandonedItem) {
     let dispatch = hub.dispatch();
     match (dispatch.token(&back.token), InstanceId::parse(&back.instance)) {
-        (Ok(token), _) if back.spoilt => dispatch.spoilt(&token),
-        (Ok(token), _) if !back.lacked.is_empty() => dispatch.lacked(&token, &back.lacked),
+        (Ok(token), _) if back.is_invalid => dispatch.on_invalid_response(&token),
+        (Ok(token), _) if !back.unregistered.is_empty() => {
+            dispatch.reassign_unregistered(&token, &back.unregistered)
+        }
         (Ok(token), _) => dispatch.abandoned(&token),
         (Err(_), Ok(instance)) => dispatch.unnamed(&instance),
         (Err(_), Err(_)) => {}
@@ -319,7 +337,7 @@ pub(super) fn given_back(hub: &ServedHub, back: &GivenBack) {
 
 /// The only part of a work item that is decoded here.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Handed {
+struct WorkItemHeader {
     /// `WorkItem.completionToken`.
     #[prost(string, tag = "10")]
     token: String,
@@ -327,7 +345,7 @@ struct Handed {
 
 /// The token of an item.
 pub fn token_of(item: &Bytes, dispatch: &Dispatch) -> Option<Token> {
-    let handed = Handed::decode(item.clone()).ok()?;
+    let handed = WorkItemHeader::decode(item.clone()).ok()?;
     dispatch.token(&handed.token).ok()
 }
 
@@ -356,8 +374,8 @@ impl Items {
             return Self { here: dispatch.connect(worker), mirror: None, _presence: presence };
         }
         let slots = dispatch.slots(&worker);
-        let told = frame::Worker {
-            worker: gateway.desk().last.fetch_add(1, Ordering::Relaxed) + 1,
+        let worker_frame = frame::Worker {
+            worker: gateway.registry().last.fetch_add(1, Ordering::Relaxed) + 1,
             hub: hub.id.0,
             filter: calls::filter(&worker.filter),
             streams_past: worker.past != Past::Inline,
@@ -366,32 +384,32 @@ impl Items {
             site: Some(worker.site.clone()),
             app: worker.app.clone(),
             item_bytes_max: worker.item_bytes_max,
-            at_once: if worker.at_once == u32::MAX { 0 } else { worker.at_once },
+            concurrency_max: if worker.concurrency_max == u32::MAX { 0 } else { worker.concurrency_max },
             ..frame::Worker::default()
         };
         let here = dispatch.connect(worker);
         let gate = Arc::new(WorkerLimiter::new(slots));
         gate.share(gateway.me(), slots);
-        let number = told.worker;
-        let near = Near {
+        let number = worker_frame.worker;
+        let near = LocalWorker {
             hub: hub.id,
-            worker: told,
+            worker: worker_frame,
             slots,
             here: here.slots(),
             gate: Arc::clone(&gate),
-            told: BTreeMap::new(),
+            announced: BTreeMap::new(),
         };
-        gateway.desk().near().insert(number, near);
+        gateway.registry().near().insert(number, near);
         gateway.divide(hub.id);
         let mirror = Mirror { number, dispatch: dispatch.clone(), gate, gateway: Arc::clone(gateway) };
         Self { here, mirror: Some(mirror), _presence: presence }
     }
 
     /// Stops all deliveries to this worker. It keeps the items that it holds.
-    pub fn take_no_more(&self) {
+    pub fn stop_deliveries(&self) {
         self.here.slots().set(PerKind::default());
         if let Some(Mirror { number, gateway, .. }) = &self.mirror {
-            let hub = gateway.desk().near().get_mut(number).map(|near| {
+            let hub = gateway.registry().near().get_mut(number).map(|near| {
                 near.slots = PerKind::default();
                 near.hub
             });
@@ -410,7 +428,7 @@ impl Items {
     /// The next encoded `WorkItem`; `None` once dispatch is closed.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let Some(mirror) = &self.mirror else { return self.here.poll_next(context) };
-        let (desk, me) = (mirror.gateway.desk(), mirror.gateway.me());
+        let (registry, me) = (mirror.gateway.registry(), mirror.gateway.me());
         loop {
             if let Some(item) = mirror.gate.next(context.waker()) {
                 return Poll::Ready(Some(item));
@@ -422,7 +440,7 @@ impl Items {
                 Poll::Pending => return Poll::Pending,
             };
             let token = token_of(&item, &mirror.dispatch);
-            if !desk.arrived(&mirror.gate, me, (token.as_ref(), item))
+            if !registry.arrived(&mirror.gate, me, (token.as_ref(), item))
                 && let Some(token) = token
             {
                 mirror.dispatch.abandoned(&token);
@@ -433,10 +451,10 @@ impl Items {
 
 impl Drop for Mirror {
     fn drop(&mut self) {
-        let desk = self.gateway.desk();
-        let near = desk.near().remove(&self.number);
-        desk.holders().retain(|_, gate| !Arc::ptr_eq(gate, &self.gate));
-        for node in near.iter().flat_map(|near| near.told.keys()) {
+        let registry = self.gateway.registry();
+        let near = registry.near().remove(&self.number);
+        registry.holders().retain(|_, gate| !Arc::ptr_eq(gate, &self.gate));
+        for node in near.iter().flat_map(|near| near.announced.keys()) {
             self.gateway.send(*node, Kind::WorkerGone(WorkerGone { worker: self.number }));
         }
     }
@@ -469,61 +487,61 @@ mod tests {
 
     /// Records the worker announcements sent to other nodes.
     #[derive(Debug, Default)]
-    struct Told(Mutex<Vec<String>>);
+    struct RecordedAnnouncements(Mutex<Vec<String>>);
 
-    impl Carrier for Told {
+    impl Carrier for RecordedAnnouncements {
         fn send(&self, to: NodeId, _lane: Lane, frame: Frame) -> bool {
-            let told = match frame.kind {
+            let message = match frame.kind {
                 Some(Kind::Worker(worker)) => {
                     format!("{to}: {} {} {}", worker.turns, worker.activities, worker.batches)
                 }
                 Some(Kind::WorkerGone(_)) => format!("{to}: gone"),
                 other => panic!("{other:?} is not about workers"),
             };
-            self.0.lock().expect("no panic").push(told);
+            self.0.lock().expect("no panic").push(message);
             true
         }
     }
 
     #[test]
     fn slots_are_divided_among_leaders_and_redivided_when_they_change() {
-        let told = Arc::new(Told::default());
-        let post = SendBacklog::new(Links::new(Arc::<Told>::clone(&told)));
+        let recorded = Arc::new(RecordedAnnouncements::default());
+        let backlog = SendBacklog::new(Links::new(Arc::<RecordedAnnouncements>::clone(&recorded)));
         let me = NodeId(1);
-        [2, 3].into_iter().for_each(|node| post.connected(NodeId(node)));
+        [2, 3].into_iter().for_each(|node| backlog.connected(NodeId(node)));
         let key = TokenKey { id: 1, secret: [1; 32] };
         let dispatch =
             Dispatch::new(HubId(1), key, dispatch::Options::default(), Box::new(NoClaims), Measure::unseen());
         let slots = PerKind { turns: 10, activities: 3, batches: 1 };
         let here = dispatch.connect(Worker::of_all(slots, ""));
         let slots = PerKind { turns: 10, activities: 3, batches: 1 };
-        let near = Near {
+        let near = LocalWorker {
             hub: HubId(1),
             worker: frame::Worker { worker: 7, ..frame::Worker::default() },
             slots,
             here: here.slots(),
             gate: Arc::new(WorkerLimiter::new(slots)),
-            told: BTreeMap::new(),
+            announced: BTreeMap::new(),
         };
-        let desk = WorkerRegistry::default();
-        desk.near().insert(7, near);
+        let registry = WorkerRegistry::default();
+        registry.near().insert(7, near);
         let divide = |hub: u32, here: bool, nodes: &[u64]| {
             let nodes = nodes.iter().copied().map(NodeId).collect();
-            desk.divide(me, HubId(hub), || Leaders { here, nodes }, &post);
-            std::mem::take(&mut *told.0.lock().expect("no panic"))
+            registry.divide(me, HubId(hub), || Leaders { here, nodes }, &backlog);
+            std::mem::take(&mut *recorded.0.lock().expect("no panic"))
         };
         assert_eq!(divide(1, true, &[2, 3]), ["2: 4 1 1", "3: 4 1 1"], "at least one of each");
         assert!(divide(1, true, &[2, 3]).is_empty(), "they know");
         assert!(divide(2, true, &[]).is_empty(), "another hub");
         assert_eq!(divide(1, false, &[2]), ["3: gone", "2: 10 3 1"]);
-        desk.lost(NodeId(2));
+        registry.lost(NodeId(2));
         assert!(divide(1, true, &[]).is_empty(), "its session is gone, and the worker with it");
         assert_eq!(divide(1, true, &[2]), ["2: 5 2 1"]);
-        desk.near().get_mut(&7).expect("the worker").slots = PerKind::default();
+        registry.near().get_mut(&7).expect("the worker").slots = PerKind::default();
         assert_eq!(
             divide(1, true, &[2, 3]),
             ["2: 0 0 0"],
-            "it takes no more, and whoever is new hears nothing"
+            "it takes no more, and new nodes are not notified"
         );
     }
 }

@@ -80,14 +80,14 @@ fn modes_are_kept(disk: &dyn Disk, path: &Path) {
 }
 
 fn an_open_file_knows_which_name_leads_to_it(disk: &dyn Disk, path: &Path) {
-    let (file, aside) = (disk.open(path, Mode::CreateNew).expect("created"), path.with_extension("old"));
+    let (file, moved_path) = (disk.open(path, Mode::CreateNew).expect("created"), path.with_extension("old"));
     assert!(file.is_at(path), "it is where it was opened");
-    disk.rename(path, &aside).expect("moved");
-    assert!(file.is_at(&aside) && !file.is_at(path), "until it is moved");
+    disk.rename(path, &moved_path).expect("moved");
+    assert!(file.is_at(&moved_path) && !file.is_at(path), "until it is moved");
     disk.open(path, Mode::CreateNew).expect("created");
     assert!(!file.is_at(path), "another in its place is not it");
-    disk.remove(&aside).expect("removed");
-    assert!(!file.is_at(&aside), "a removed one is nowhere");
+    disk.remove(&moved_path).expect("removed");
+    assert!(!file.is_at(&moved_path), "a removed one is nowhere");
 }
 
 fn names_can_be_listed_moved_and_removed(disk: &dyn Disk, dir: &Path) {

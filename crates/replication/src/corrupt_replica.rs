@@ -3,18 +3,18 @@
 //! A corrupt replica neither votes nor acknowledges. If the end of its log is intact, it knows its term and
 //! last entry. A non-witness candidate whose log is at least as up to date has everything that the replica
 //! could have helped to commit. Once such a candidate requests its vote, the replica may wipe its data and
-//! resync under the same id ([`crate::Group::open_blank`]). It is then recovering, and votes for no candidate
+//! resync under the same id ([`crate::Group::open_wiped`]). It is then recovering, and votes for no candidate
 //! below its *floor*, its former last entry (`driver::recovery`).
 //!
 //! Based on Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018.
 
 use bytes::Bytes;
 use prost::Message as _;
-use storage::{GroupKey, Remains};
+use storage::{GroupKey, SurvivingTail};
 
 use crate::format::{EntryBytes, StateBytes, UnverifiedTail};
 use crate::types::{LogId, ReplicaId};
-use crate::wire::{self, Heard};
+use crate::wire::{self, Inbound};
 
 /// The term and last entry of a replica whose log is corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct CorruptReplica {
 
 impl CorruptReplica {
     /// Reads the end of the corrupt log; `None` if it cannot be decoded.
-    pub fn of(group: GroupKey, remains: &Remains) -> Option<Self> {
+    pub fn of(group: GroupKey, remains: &SurvivingTail) -> Option<Self> {
         let state = StateBytes::decoded(&remains.state).ok()?;
         let entry = EntryBytes::decode(remains.entry.clone()).ok()?;
         let last = LogId { term: entry.term, index: remains.index };
@@ -41,7 +41,7 @@ impl CorruptReplica {
 
     /// Whether the message shows that `from` is a candidate whose log covers this replica's.
     pub fn is_covered_by(&self, from: ReplicaId, message: Bytes) -> bool {
-        let Ok(Heard::Consensus(incoming)) = wire::decode(self.group, from, message) else { return false };
+        let Ok(Inbound::Consensus(incoming)) = wire::decode(self.group, from, message) else { return false };
         // A witness cannot provide a snapshot.
         !from.is_witness() && incoming.candidacy().is_some_and(|last| last >= self.unverified.floor)
     }

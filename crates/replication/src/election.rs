@@ -10,13 +10,13 @@ use crate::types::ReplicaId;
 pub(crate) struct Timeouts {
     state: u64,
     ticks: u32,
-    patience: u32,
+    timeout: u32,
 }
 
 impl Timeouts {
     pub(crate) fn new(seed: u64, replica: ReplicaId, ticks: u32) -> Self {
-        let patience = if replica.is_witness() { 2 * ticks } else { 0 };
-        Self { state: mix(seed ^ mix(replica.0)), ticks, patience }
+        let extra_ticks = if replica.is_witness() { 2 * ticks } else { 0 };
+        Self { state: mix(seed ^ mix(replica.0)), ticks, timeout: extra_ticks }
     }
 
     /// The next timeout: `ticks + 1 ..= 2 * ticks`. A witness adds `2 * ticks`, so that it leads only if no other voter
@@ -24,7 +24,7 @@ impl Timeouts {
     pub(crate) fn draw(&mut self) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let drawn = mix(self.state) % u64::from(self.ticks);
-        usize::try_from(u64::from(self.patience + self.ticks) + 1 + drawn).unwrap_or(usize::MAX)
+        usize::try_from(u64::from(self.timeout + self.ticks) + 1 + drawn).unwrap_or(usize::MAX)
     }
 }
 

@@ -35,8 +35,8 @@ impl Group {
 
     /// Reopens a corrupt replica with an empty log, once a candidate [covers](CorruptReplica::is_covered_by) it. The
     /// caller must have durably deleted its state. The first output replaces the log and must be written atomically.
-    pub fn open_blank(config: Config, suspect: CorruptReplica) -> Result<Self, Error> {
-        Self::of(config.group, || Driver::open_blank(config, suspect.unverified))
+    pub fn open_wiped(config: Config, corrupt: CorruptReplica) -> Result<Self, Error> {
+        Self::of(config.group, || Driver::open_wiped(config, corrupt.unverified))
     }
 
     /// Creates the first replica of a new lineage, with a log that is compacted at `applied`.
@@ -166,13 +166,13 @@ impl Group {
     }
 
     /// The target of a leadership transfer in progress, which blocks proposals for at most an election timeout.
-    pub fn heir(&self) -> Option<ReplicaId> {
-        self.driver.heir()
+    pub fn transferee(&self) -> Option<ReplicaId> {
+        self.driver.transferee()
     }
 
     /// Whether a member has responded to this leader recently.
-    pub fn has_heard(&self, replica: ReplicaId) -> bool {
-        self.driver.has_heard(replica)
+    pub fn is_recently_active(&self, replica: ReplicaId) -> bool {
+        self.driver.is_recently_active(replica)
     }
 
     /// Whether a member has not answered this leader for two election timeouts or more.
@@ -181,7 +181,7 @@ impl Group {
     }
 
     /// Members that need a snapshot, each with the minimum index that it must cover. Includes only
-    /// [responsive](Self::has_heard) members, because snapshots are expensive.
+    /// [responsive](Self::is_recently_active) members, because snapshots are expensive.
     pub fn wants_snapshot(&self) -> Vec<(ReplicaId, u64)> {
         self.driver.wants_snapshot()
     }
@@ -199,14 +199,14 @@ impl Group {
 
     /// Whether this replica is recovering: it may have lost acknowledged entries. Its vote needs a larger quorum until
     /// it has an entry from a leader elected without relying on its log.
-    pub fn is_doubtful(&self) -> bool {
-        self.driver.is_doubtful()
+    pub fn is_recovering(&self) -> bool {
+        self.driver.is_recovering()
     }
 
     /// Whether another voter reported a different [digest](Input::Applied) and no majority settles the mismatch, or the
     /// logs [have forked](Self::is_forked).
-    pub fn is_disputed(&self) -> bool {
-        self.driver.is_disputed()
+    pub fn has_state_mismatch(&self) -> bool {
+        self.driver.has_state_mismatch()
     }
 
     /// Whether this leader's log conflicts with a follower's committed entries, or vice versa. Re-evaluated

@@ -83,8 +83,8 @@ impl LogStore {
 
     /// Whether `replica` is the only voter, or will be after a change that is not yet emitted.
     pub(crate) fn leaves_alone(&self, replica: ReplicaId) -> bool {
-        let given_out = self.changes.last_key_value().map_or(0, |(index, _)| *index);
-        let to_come = self.changes_upto(u64::MAX).into_iter().filter(|(index, _)| *index > given_out);
+        let last_change = self.changes.last_key_value().map_or(0, |(index, _)| *index);
+        let to_come = self.changes_upto(u64::MAX).into_iter().filter(|(index, _)| *index > last_change);
         let mut to_come = to_come.filter_map(|(_, change)| change);
         let next = |members: &Membership| members.after(&to_come.next()?.0).ok();
         std::iter::successors(Some(self.members().clone()), next)
@@ -171,7 +171,7 @@ impl LogStore {
             self.forgotten = id;
         }
         if self.entries.is_empty() {
-            self.entries.shrink_to(ENTRIES_ROOM);
+            self.entries.shrink_to(ENTRIES_CAPACITY);
         }
     }
 
@@ -284,7 +284,7 @@ impl Storage for LogStore {
 }
 
 /// Capacity that an empty log retains, in entries.
-const ENTRIES_ROOM: usize = 256;
+const ENTRIES_CAPACITY: usize = 256;
 
 /// Bytes per entry in a message besides its data. Used only for size limits.
 const ENTRY_OVERHEAD: u64 = 24;

@@ -233,13 +233,13 @@ impl Change {
         let bytes = ChangeBytes::decode(bytes.clone()).ok()?;
         let one = |change: &OneChangeBytes| {
             let replica = ReplicaId(change.replica);
-            let wish = match change.kind {
+            let member_change = match change.kind {
                 KIND_VOTER => MemberChange::Voter(replica),
                 KIND_REMOVE => MemberChange::Remove(replica),
                 KIND_LEARNER => MemberChange::Learner(replica),
                 _ => return None,
             };
-            (change.replica > 0).then_some(wish)
+            (change.replica > 0).then_some(member_change)
         };
         let changes: Option<Vec<MemberChange>> = bytes.changes.iter().map(one).collect();
         let known = [TRANSITION_SIMPLE, TRANSITION_JOINT].contains(&bytes.transition);
@@ -280,7 +280,8 @@ mod tests {
     #[test]
     fn a_change_of_voters_is_joint_until_it_is_ended() {
         let three = Membership::of_voters([1, 2, 3].map(ReplicaId));
-        let joint = three.after(&Change(vec![Voter(ReplicaId(4)), Remove(ReplicaId(1))])).expect("it may be");
+        let joint =
+            three.after(&Change(vec![Voter(ReplicaId(4)), Remove(ReplicaId(1))])).expect("it is allowed");
         assert_eq!((&joint.voters, &joint.outgoing), (&set(&[2, 3, 4]), &set(&[1, 2, 3])));
         assert_eq!(joint.halves().count(), 2);
         assert_eq!(joint.after(&Change(vec![Voter(ReplicaId(5))])), Err(Refusal::Changing));
@@ -292,7 +293,7 @@ mod tests {
     #[test]
     fn demoted_voter_becomes_a_learner_when_the_joint_change_ends() {
         let three = Membership::of_voters([1, 2, 3].map(ReplicaId));
-        let joint = three.after(&Change(vec![Learner(ReplicaId(3))])).expect("it may be");
+        let joint = three.after(&Change(vec![Learner(ReplicaId(3))])).expect("it is allowed");
         assert_eq!((&joint.learners, &joint.learners_next), (&set(&[]), &set(&[3])));
         assert_eq!(Membership::decode(joint.encode()), Some(joint.clone()));
         let done = joint.after(&Change::default()).expect("it is under way");
@@ -304,7 +305,7 @@ mod tests {
     fn learners_change_in_one_step_and_the_last_voter_cannot_be_removed() {
         let one = Membership::of_voters([ReplicaId(1)]);
         assert!(one.is_only_voter(ReplicaId(1)));
-        let two = one.after(&Change(vec![Learner(ReplicaId(2))])).expect("it may be");
+        let two = one.after(&Change(vec![Learner(ReplicaId(2))])).expect("it is allowed");
         assert!(!two.is_joint() && two.contains(ReplicaId(2)));
         assert_eq!(two.after(&Change(vec![Remove(ReplicaId(2))])), Ok(one.clone()));
         assert!(one.after(&Change(vec![Remove(ReplicaId(1))])).is_err());
@@ -327,8 +328,8 @@ mod tests {
 
     #[test]
     fn invalid_membership_does_not_decode() {
-        let nobody = Membership::default();
-        assert_eq!(Membership::decode(nobody.encode()), None);
+        let empty = Membership::default();
+        assert_eq!(Membership::decode(empty.encode()), None);
         let twice = Membership { learners: set(&[1]), ..Membership::of_voters([ReplicaId(1)]) };
         assert_eq!(Membership::decode(twice.encode()), None);
     }

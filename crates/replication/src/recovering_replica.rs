@@ -26,8 +26,8 @@ impl RecoveringReplica {
         let entry = log.entries.last().cloned().map(EntryBytes::decode).transpose().ok()?;
         let entry = entry.map(|entry| LogId { term: entry.term, index: log.last() });
         let last = entry.filter(|entry| entry.index > state.compacted_index).unwrap_or(state.compacted());
-        let doubts = log.tail == Tail::Cut || state.unverified().lasts_at(last);
-        (doubts && !state.unverified().is_above(last)).then_some(Self { group, state, last })
+        let is_recovering = log.tail == Tail::Cut || state.unverified().lasts_at(last);
+        (is_recovering && !state.unverified().is_above(last)).then_some(Self { group, state, last })
     }
 
     pub fn group(&self) -> GroupKey {

@@ -99,7 +99,7 @@ pub struct Limits {
     /// times as much for a responsive member. A witness rejects new entries instead of compacting.
     pub behind_bytes_max: u64,
     /// The same limit from the start of a snapshot transfer until the member has caught up: see
-    /// [`Input::Carrying`].
+    /// [`Input::SnapshotStarted`].
     pub catch_up_bytes_max: u64,
 }
 
@@ -124,7 +124,7 @@ pub enum Input {
     Tick,
     /// A node connected or disconnected. Wakes an idle replica, so that it detects a failed leader at normal
     /// speed.
-    Stir,
+    Wake,
     /// Another replica's [`Outgoing`] message. It is validated before use.
     Message {
         /// The sender, as identified by the connection.
@@ -147,7 +147,7 @@ pub enum Input {
     },
     /// A snapshot transfer to a member has started. The leader retains later entries until the member has them, so that
     /// a slow snapshot is still usable on arrival.
-    Carrying {
+    SnapshotStarted {
         to: ReplicaId,
         /// The snapshot's last index.
         upto: u64,
@@ -159,7 +159,7 @@ pub enum Input {
         id: u64,
     },
     /// Like [`Input::ReadIndex`], but not urgent: a later heartbeat confirms it.
-    AskHowFar {
+    LazyReadIndex {
         /// A unique id chosen by the caller.
         id: u64,
     },
@@ -192,10 +192,10 @@ impl Input {
     pub(crate) fn is_use(&self) -> bool {
         match self {
             Self::Campaign | Self::TransferTo { .. } | Self::ChangeMembers(_) | Self::Install { .. } => true,
-            Self::Tick | Self::Stir | Self::Message { .. } | Self::Persisted { .. } => false,
-            Self::Compact { .. } | Self::Carrying { .. } | Self::Applied(_) => false,
+            Self::Tick | Self::Wake | Self::Message { .. } | Self::Persisted { .. } => false,
+            Self::Compact { .. } | Self::SnapshotStarted { .. } | Self::Applied(_) => false,
             // Answered without any tick, as long as no message is lost.
-            Self::ReadIndex { .. } | Self::AskHowFar { .. } => false,
+            Self::ReadIndex { .. } | Self::LazyReadIndex { .. } => false,
         }
     }
 }
@@ -227,7 +227,7 @@ pub enum SyncLevel {
     Synced,
     /// Synced and covered by a durability marker, so corruption cannot be mistaken for a torn write. Used for
     /// votes and terms that peers will see.
-    Vouched,
+    MarkedDurable,
 }
 
 /// A message to another replica.

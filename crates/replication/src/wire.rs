@@ -20,7 +20,7 @@ pub(crate) const POSITION_MAX: u64 = 1 << 62;
 
 /// The urgency of a read index request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Haste {
+pub(crate) enum Urgency {
     /// A caller is waiting.
     Now,
     /// With a later heartbeat.
@@ -28,7 +28,7 @@ pub(crate) enum Haste {
 }
 
 /// A message in wire format.
-#[expect(clippy::struct_excessive_bools, reason = "the form on the wire")]
+#[expect(clippy::struct_excessive_bools, reason = "the wire format")]
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Envelope {
     #[prost(uint32, tag = "1")]
@@ -147,7 +147,7 @@ impl Kind {
 }
 
 /// Message fields that raft-rs does not have.
-#[expect(clippy::struct_excessive_bools, reason = "the form on the wire")]
+#[expect(clippy::struct_excessive_bools, reason = "the wire format")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Extra {
     /// See [`Envelope::all_matched`].
@@ -200,8 +200,8 @@ pub(crate) fn encode_sum(group: GroupKey, to: ReplicaId, Sum { upto, value }: Su
 }
 
 /// Encodes a read index request to the leader of `group`.
-pub(crate) fn encode_ask_read(group: GroupKey, to: ReplicaId, read: u64, haste: Haste) -> Bytes {
-    let later = haste == Haste::None;
+pub(crate) fn encode_ask_read(group: GroupKey, to: ReplicaId, read: u64, urgency: Urgency) -> Bytes {
+    let later = urgency == Urgency::None;
     encode_own(group, to, Envelope { kind: Kind::AskRead.into(), read, later, ..Envelope::default() })
 }
 
@@ -224,10 +224,10 @@ fn encode_own(group: GroupKey, to: ReplicaId, says: Envelope) -> Bytes {
 
 /// A decoded message addressed to this replica.
 #[derive(Debug, Clone)]
-pub(crate) enum Heard {
+pub(crate) enum Inbound {
     Consensus(Incoming),
     Sum(Sum),
-    AskRead { read: u64, haste: Haste },
+    AskRead { read: u64, urgency: Urgency },
     ReadReady { read: u64, index: u64 },
 }
 
@@ -267,7 +267,7 @@ struct KindOnly {
 }
 
 /// Reads a message for `group` that came over a connection with `from`.
-pub(crate) fn decode(group: GroupKey, from: ReplicaId, bytes: Bytes) -> Result<Heard, Refusal> {
+pub(crate) fn decode(group: GroupKey, from: ReplicaId, bytes: Bytes) -> Result<Inbound, Refusal> {
     let envelope = Envelope::decode(bytes).map_err(|_| Refusal::Undecodable)?;
     if envelope.version != VERSION {
         return Err(Refusal::Undecodable);
@@ -282,17 +282,17 @@ pub(crate) fn decode(group: GroupKey, from: ReplicaId, bytes: Bytes) -> Result<H
     let kind = Kind::try_from(envelope.kind).map_err(|_| Refusal::Kind(envelope.kind))?;
     bounded(&envelope)?;
     let message_type = match kind {
-        Kind::Sum => return Ok(Heard::Sum(Sum { upto: envelope.index, value: envelope.sum })),
+        Kind::Sum => return Ok(Inbound::Sum(Sum { upto: envelope.index, value: envelope.sum })),
         Kind::AskRead => {
-            let haste = if envelope.later { Haste::None } else { Haste::Now };
-            return Ok(Heard::AskRead { read: envelope.read, haste });
+            let urgency = if envelope.later { Urgency::None } else { Urgency::Now };
+            return Ok(Inbound::AskRead { read: envelope.read, urgency });
         }
-        Kind::ReadReady => return Ok(Heard::ReadReady { read: envelope.read, index: envelope.index }),
+        Kind::ReadReady => return Ok(Inbound::ReadReady { read: envelope.read, index: envelope.index }),
         kind => kind.message_type().ok_or(Refusal::Kind(envelope.kind))?,
     };
     let Envelope { all_matched, recovering, marked_durable, in_full, is_in_idle_mode, full, .. } = envelope;
     let extra = Extra { all_matched, recovering, marked_durable, in_full, is_in_idle_mode, full };
-    Ok(Heard::Consensus(Incoming { kind, message: message(envelope, message_type)?, extra }))
+    Ok(Inbound::Consensus(Incoming { kind, message: message(envelope, message_type)?, extra }))
 }
 
 fn bounded(envelope: &Envelope) -> Result<(), Refusal> {
@@ -366,7 +366,7 @@ mod tests {
             full: true,
         };
         let bytes = encode(group(2), &append(), extra).unwrap();
-        let Heard::Consensus(incoming) = decode(group(1), ReplicaId(2), bytes).unwrap() else {
+        let Inbound::Consensus(incoming) = decode(group(1), ReplicaId(2), bytes).unwrap() else {
             panic!("it is an append");
         };
         assert_eq!(incoming.message, append());
@@ -377,18 +377,21 @@ mod tests {
     fn digest_round_trips() {
         let sent = Sum { upto: 4_096, value: u64::MAX };
         let bytes = encode_sum(group(2), ReplicaId(1), sent);
-        let Heard::Sum(sum) = decode(group(1), ReplicaId(2), bytes).unwrap() else { panic!("it is a sum") };
+        let Inbound::Sum(sum) = decode(group(1), ReplicaId(2), bytes).unwrap() else { panic!("it is a sum") };
         assert_eq!(sum, sent);
     }
 
     #[test]
     fn read_index_request_and_response_round_trip() {
-        let asked = encode_ask_read(group(2), ReplicaId(1), u64::MAX, Haste::None);
-        let heard = decode(group(1), ReplicaId(2), asked).unwrap();
-        assert!(matches!(heard, Heard::AskRead { read: u64::MAX, haste: Haste::None }), "{heard:?}");
+        let request = encode_ask_read(group(2), ReplicaId(1), u64::MAX, Urgency::None);
+        let decoded = decode(group(1), ReplicaId(2), request).unwrap();
+        assert!(
+            matches!(decoded, Inbound::AskRead { read: u64::MAX, urgency: Urgency::None }),
+            "{decoded:?}"
+        );
         let answered = encode_read_ready(group(1), ReplicaId(2), u64::MAX, 7);
-        let heard = decode(group(2), ReplicaId(1), answered).unwrap();
-        assert!(matches!(heard, Heard::ReadReady { read: u64::MAX, index: 7 }), "{heard:?}");
+        let decoded = decode(group(2), ReplicaId(1), answered).unwrap();
+        assert!(matches!(decoded, Inbound::ReadReady { read: u64::MAX, index: 7 }), "{decoded:?}");
     }
 
     #[test]

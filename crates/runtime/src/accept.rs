@@ -51,7 +51,7 @@ pub async fn accept(
     permits: &Arc<Semaphore>,
     callers: Callers,
 ) -> (TcpStream, OwnedSemaphorePermit) {
-    let permit = Arc::clone(permits).acquire_owned().await.expect("nobody closes the semaphore");
+    let permit = Arc::clone(permits).acquire_owned().await.expect("the semaphore is never closed");
     loop {
         match listener.accept().await.and_then(|(stream, _)| callers.admit(stream)) {
             Ok(stream) => {
@@ -61,7 +61,7 @@ pub async fn accept(
                 let _unset = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(READ_WAIT));
                 return (stream, permit);
             }
-            Err(error) if is_of_one_connection(&error) => {}
+            Err(error) if is_connection_error(&error) => {}
             Err(error) => {
                 let code = crate::observe::codes::ACCEPT_FAILED.id;
                 tracing::warn!(code, %error, "temporarily cannot accept connections");
@@ -72,7 +72,7 @@ pub async fn accept(
 }
 
 /// Whether only the connection being accepted is broken.
-fn is_of_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
 }

@@ -36,11 +36,11 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Condition> {
     if metrics.partitions.catalog_older.get() != 0 {
         add(&codes::CATALOG_OLDER, "the catalog was rolled back, so this node is ignoring it".to_owned());
     }
-    let disputed = metrics.partitions.disputed.get();
-    if disputed > 0 {
+    let mismatched = metrics.partitions.state_mismatches.get();
+    if mismatched > 0 {
         add(
             &codes::ROWS_DISPUTED,
-            format!("{disputed} replicas on this node have a state mismatch; see its log"),
+            format!("{mismatched} replicas on this node have a state mismatch; see its log"),
         );
     }
     let full = metrics.partitions.witnesses_full.get();
@@ -53,9 +53,9 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Condition> {
     for (code, detail) in metrics.backups.findings() {
         add(code, detail);
     }
-    let rotted = metrics.log.rotted.get();
-    if rotted > 0 {
-        add(&codes::ROWS_ROTTED, format!("{rotted} table files in {directory} are corrupt; see the log"));
+    let corrupted = metrics.log.corrupted.get();
+    if corrupted > 0 {
+        add(&codes::ROWS_ROTTED, format!("{corrupted} table files in {directory} are corrupt; see the log"));
     }
     if let Some(open) = open_to_others(config) {
         add(&codes::INSECURE, format!("listening on {open} without TLS or authentication"));
@@ -65,12 +65,12 @@ pub fn standing(config: &Config, metrics: &Metrics) -> Vec<Condition> {
 
 /// Certificates that have expired or expire soon.
 pub fn ending(metrics: &Metrics, now: Duration) -> Vec<Condition> {
-    let told = |(whose, at): (Certificate, Duration)| {
+    let describe = |(certificate, at): (Certificate, Duration)| {
         let how = if at <= now { "has expired" } else { "expires" };
-        let detail = format!("{} {how}: {}", whose.place(), rfc3339::since_1970(at));
+        let detail = format!("{} {how}: {}", certificate.place(), rfc3339::since_1970(at));
         Condition { code: &codes::CERTIFICATE_ENDS, detail }
     };
-    metrics.certificates.soon(now).into_iter().map(told).collect()
+    metrics.certificates.soon(now).into_iter().map(describe).collect()
 }
 
 /// Addresses exposed without authentication, if any.
@@ -92,12 +92,13 @@ mod tests {
         let day = |day: u64| Duration::from_secs(86_400 * day);
         metrics.certificates.ends(Certificate::Node, Some(day(1_000)));
         metrics.certificates.ends(Certificate::Clients, Some(day(969)));
-        let told = |now| ending(&metrics, day(now)).into_iter().map(|it| it.detail).collect::<Vec<_>>();
-        assert_eq!(told(938), Vec::<String>::new());
+        let warnings_of =
+            |now| ending(&metrics, day(now)).into_iter().map(|it| it.detail).collect::<Vec<_>>();
+        assert_eq!(warnings_of(938), Vec::<String>::new());
         let clients = "the certificate for clients and workers (tls.certificate)";
-        assert_eq!(told(939), [format!("{clients} expires: 1972-08-27T00:00:00.000Z")]);
-        assert_eq!(told(970).len(), 2);
-        assert!(told(970)[1].starts_with(&format!("{clients} has expired")), "{:?}", told(970));
+        assert_eq!(warnings_of(939), [format!("{clients} expires: 1972-08-27T00:00:00.000Z")]);
+        assert_eq!(warnings_of(970).len(), 2);
+        assert!(warnings_of(970)[1].starts_with(&format!("{clients} has expired")), "{:?}", warnings_of(970));
         let line = "outlast_certificate_ends_timestamp_seconds{certificate=\"clients\"} 83721600";
         assert!(metrics.classic().lines().any(|found| found == line), "{}", metrics.classic());
     }

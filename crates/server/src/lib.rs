@@ -107,13 +107,15 @@ impl Server {
         let cancel_listeners = listeners.cancel_on_drop();
         let api = NodeApi::new(config.clone(), platform.clone(), Arc::clone(&metrics), addresses.clone());
         let api = Arc::new(api);
-        let doors = Authenticators::new(&config, &platform, api.access())?;
+        let authenticators = Authenticators::new(&config, &platform, api.access())?;
         for listener in listening.http {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
-            let door = doors.of(&listener, Protocol::Http);
-            let router = http_api::router(api.clone(), Arc::clone(&metrics), &config.http, &door);
-            listeners
-                .spawn_critical("HTTP listener", http_api::serve(listener.socket, router, door, stopped));
+            let listener_auth = authenticators.of(&listener, Protocol::Http);
+            let router = http_api::router(api.clone(), Arc::clone(&metrics), &config.http, &listener_auth);
+            listeners.spawn_critical(
+                "HTTP listener",
+                http_api::serve(listener.socket, router, listener_auth, stopped),
+            );
         }
         let mut membership = Membership::open(&config, &platform).await?;
         let place =
@@ -136,8 +138,8 @@ impl Server {
         spawn_background(&backup, &addresses, &tasks, &until_drain);
         let calls = CallThreads::of(&node)?;
         for listener in listening.grpc {
-            let door = doors.of(&listener, Protocol::Grpc);
-            let serving = serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), door);
+            let listener_auth = authenticators.of(&listener, Protocol::Grpc);
+            let serving = serve_grpc(Arc::clone(&node), listener.socket, phase.subscribe(), listener_auth);
             let threads = calls.handle();
             let _entered = threads.enter();
             listeners.spawn_critical("gRPC listener", Box::pin(serving));
@@ -145,7 +147,7 @@ impl Server {
         node::otlp::spawn(&node, &traces, &tasks);
         let agent = Agent::new(Arc::clone(&stores), Arc::clone(api.access()), service_endpoints(&addresses));
         hosting::spawn(&agent, &tasks);
-        doors.watch(&node, &tasks);
+        authenticators.watch(&node, &tasks);
         Ok(Self {
             tasks,
             until_drain,
@@ -169,7 +171,7 @@ impl Server {
 
     /// Whether all listeners require authentication and no credential exists, so that none can be created
     /// here. One could still be created through another node.
-    pub async fn locks_everybody_out(&self) -> bool {
+    pub async fn rejects_all_callers(&self) -> bool {
         let is_closed = self.grpc().iter().chain(self.http()).all(|address| self.guarded().contains(address));
         let is_only_one = self.membership.as_ref().is_none_or(Membership::is_only_one);
         is_closed
@@ -304,9 +306,9 @@ impl Authenticators {
                     access: Arc::clone(access),
                     certificates: Arc::clone(&certificates),
                     failures: Arc::clone(&failures),
-                    newcomers: Arc::default(),
+                    unauthenticated: Arc::default(),
                     clock: Arc::clone(&platform.clock),
-                    patience: HANDSHAKE_MAX,
+                    timeout: HANDSHAKE_MAX,
                 })
             })
         });
@@ -409,7 +411,7 @@ async fn serve_grpc(
     node: Arc<Node>,
     listener: TcpListener,
     phase: watch::Receiver<Phase>,
-    door: ListenerAuth,
+    listener_auth: ListenerAuth,
 ) {
     let settings = &node.config().grpc;
     let options = grpc::Options {
@@ -420,7 +422,7 @@ async fn serve_grpc(
         reflection: settings.reflection,
         take_over: operations::admin::lease_move::take_over,
     };
-    if let Err(error) = grpc::serve(node, listener, options, phase, door).await {
+    if let Err(error) = grpc::serve(node, listener, options, phase, listener_auth).await {
         tracing::error!(code = codes::LISTENER_ENDED.id, %error, "a gRPC listener has stopped");
     }
 }

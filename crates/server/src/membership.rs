@@ -18,7 +18,7 @@ use node::{Node, Platform};
 use operations::unattended::is_replaced;
 use peers::Refusal;
 use peers::gateway::Gateway;
-use peers::identity::admission::{Admits, Admitted, Asks, Joins};
+use peers::identity::admission::{AdmissionRequest, Admitted, Joins, NodeAdmitter};
 use peers::identity::discovery::SecretFile;
 use peers::identity::files::{Files, NodeRecord};
 use peers::identity::rejoin::check_replacement;
@@ -180,7 +180,7 @@ impl Membership {
             agreed: self.gateway.agreed().clone(),
             expelled: self.kept.gone.iter().copied().collect(),
             listener,
-            hears: Arc::clone(&self.gateway) as Arc<dyn FrameHandler>,
+            handler: Arc::clone(&self.gateway) as Arc<dyn FrameHandler>,
             settings: self.settings,
             way: self.way.clone(),
             joins: Some(Arc::new(joins)),
@@ -198,9 +198,9 @@ impl Membership {
         drop(self.late.0.set(Arc::clone(&sessions)));
         let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, at_first));
         let leaving = leave_if_removed(Arc::clone(&self.gateway), Arc::clone(&sessions), self.files.clone());
-        let knowing = know(node.catalog().watch(), sessions, (self.files.clone(), self.kept.clone()));
+        let watch_members = know(node.catalog().watch(), sessions, (self.files.clone(), self.kept.clone()));
         node.tasks().spawn_critical("node removal", Box::pin(leaving));
-        node.tasks().spawn_critical("peer list", Box::pin(knowing));
+        node.tasks().spawn_critical("peer list", Box::pin(watch_members));
         node.tasks().spawn_critical("certificate renewal", Box::pin(renewing));
         node::background::spawn_member(node, Some(self.about.clone()));
         Ok(())
@@ -283,15 +283,15 @@ async fn know(mut catalog: CatalogWatch, sessions: Arc<Sessions>, (files, mut ke
 #[derive(Debug)]
 struct Admitting(Arc<Node>);
 
-impl Admits for Admitting {
-    fn admit(&self, asks: Asks) -> Admitted<'_> {
+impl NodeAdmitter for Admitting {
+    fn admit(&self, request: AdmissionRequest) -> Admitted<'_> {
         Box::pin(async move {
             let refused = |why: String| Refusal::new(&codes::JOIN_REFUSED, why);
             let oldest = self.0.gateway().agreed().oldest();
-            if asks.edition.max(EDITION_OLDEST) < oldest {
+            if request.edition.max(EDITION_OLDEST) < oldest {
                 let text = format!(
                     "it uses protocol version {}, but the cluster requires at least {oldest}",
-                    asks.edition
+                    request.edition
                 );
                 return Err(Refusal::new(&codes::PEER_VERSION, text));
             }
@@ -307,35 +307,35 @@ impl Admits for Admitting {
                 return Err(refused("the catalog is not available yet; nothing was changed".to_owned()));
             }
             let mut replaces = 0;
-            if asks.rejoin {
+            if request.rejoin {
                 let layout = self.0.layout().await.map_err(|why| refused(why.to_string()))?;
-                if let Some(old) = layout.nodes.iter().find(|node| node.name == asks.name) {
-                    check_replacement(old, self.0.absent(&layout.nodes).is_silent(old.id), &asks)?;
+                if let Some(old) = layout.nodes.iter().find(|node| node.name == request.name) {
+                    check_replacement(old, self.0.absent(&layout.nodes).is_silent(old.id), &request)?;
                     replaces = old.id.0;
                 }
             }
             let node = RegisterNode {
                 replaces,
-                name: asks.name,
-                address: asks.address,
-                fault_domain: asks.fault_domain,
-                upgrade_domain: asks.upgrade_domain,
-                site: asks.site,
-                witness: asks.witness,
-                join: asks.join.to_vec().into(),
+                name: request.name,
+                address: request.address,
+                fault_domain: request.fault_domain,
+                upgrade_domain: request.upgrade_domain,
+                site: request.site,
+                witness: request.witness,
+                join: request.join.to_vec().into(),
                 ..RegisterNode::default()
             };
             match self
                 .0
                 .catalog()
-                .propose(audited(asks.credential.actor(), Command::RegisterNode(node)))
+                .propose(audited(request.credential.actor(), Command::RegisterNode(node)))
                 .await
             {
                 Ok(Reply::Node(node)) => {
                     self.0.catalog().announce_change();
                     Ok(node.id)
                 }
-                Ok(Reply::Refused(why @ engine::catalog::Refusal::NodeExists)) if !asks.rejoin => {
+                Ok(Reply::Refused(why @ engine::catalog::Refusal::NodeExists)) if !request.rejoin => {
                     Err(refused(format!(
                         "{why}; if that node has lost its data, add --rejoin and use a token from `outlast cluster token --rejoin NAME`"
                     )))
@@ -362,7 +362,7 @@ mod tests {
         let first = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         let admitting = Admitting(Arc::clone(&first.node));
         let RegisterNode { name, address, .. } = about(NodeId(2));
-        let asks = Asks {
+        let request = AdmissionRequest {
             edition: engine::catalog::EDITION,
             name: name.clone(),
             address,
@@ -375,19 +375,19 @@ mod tests {
             credential: peers::identity::admission::JoinCredential::Token,
         };
         for _ in 0..2 {
-            assert_eq!(admitting.admit(asks.clone()).await.expect("it may join"), NodeId(2));
+            assert_eq!(admitting.admit(request.clone()).await.expect("it may join"), NodeId(2));
         }
-        admitting.admit(Asks { join: [3; 32], ..asks }).await.expect_err("the name is taken");
+        admitting.admit(AdmissionRequest { join: [3; 32], ..request }).await.expect_err("the name is taken");
         let again = first.node.register(RegisterNode { id: 2, ..about(NodeId(2)) }).await;
-        again.expect("the catalog answers").expect("it may say again who it is");
+        again.expect("the catalog answers").expect("it may register again");
 
         let audit_events =
             first.node.catalog().audit_events(0, 100).await.expect("the catalog answers").audit_events;
-        let told: Vec<_> = audit_events
+        let recorded: Vec<_> = audit_events
             .iter()
             .map(|audit_event| (&*audit_event.by, &*audit_event.verb, &*audit_event.on))
             .collect();
-        assert_eq!(told, [("join-token", "register-node", &*name)]);
+        assert_eq!(recorded, [("join-token", "register-node", &*name)]);
         drop(admitting);
         first.end(&net).await;
         net.cable.unplug();
@@ -405,7 +405,7 @@ mod tests {
             gone: BTreeSet::new(),
         };
         assert_eq!(gone(&kept, &nodes, 4), [NodeId(4)].into());
-        assert!(gone(&kept, &nodes, 0).is_empty(), "an older catalog does not say");
+        assert!(gone(&kept, &nodes, 0).is_empty(), "an older catalog does not report it");
 
         let first = BTreeMap::from([(NodeId(1), "h:1".to_owned())]);
         assert!(gone(&kept, &first, 1).is_empty(), "a catalog that predates node 2 has not removed it");

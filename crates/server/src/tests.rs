@@ -158,14 +158,14 @@ impl Bench {
 
     async fn next(&mut self) -> (Work, String) {
         let next = tokio::time::timeout(DEADLINE, self.items.message()).await.expect("in time");
-        let item = next.expect("the stream lives").expect("it has not ended");
+        let item = next.expect("the stream is open").expect("it has not ended");
         (item.request.expect("a known kind"), item.completion_token)
     }
 
-    async fn answer(&mut self, token: &str, asked: Vec<Asked>) {
-        let action = |(id, asked)| proto::OrchestratorAction { id, orchestrator_action_type: Some(asked) };
+    async fn answer(&mut self, token: &str, kinds: Vec<Asked>) {
+        let action = |(id, kinds)| proto::OrchestratorAction { id, orchestrator_action_type: Some(kinds) };
         let response = proto::OrchestratorResponse {
-            actions: (1..).zip(asked).map(action).collect(),
+            actions: (1..).zip(kinds).map(action).collect(),
             completion_token: token.into(),
             ..Default::default()
         };
@@ -219,14 +219,14 @@ impl Bench {
                     let is_last = |event| {
                         matches!(event, &proto::history_event::EventType::SubOrchestrationInstanceFailed(_))
                     };
-                    let asked = match (begun, events.into_iter().any(is_last)) {
+                    let kinds = match (begun, events.into_iter().any(is_last)) {
                         (false, _) => vec![task("good"), task("bad"), timer(), sub_orchestration(child)],
                         (true, false) => Vec::new(),
                         (true, true) => vec![ended(Shown::Completed)],
                     };
                     begun = true;
-                    let last = asked.len() == 1;
-                    self.answer(&token, asked).await;
+                    let last = kinds.len() == 1;
+                    self.answer(&token, kinds).await;
                     if last {
                         return;
                     }
@@ -272,7 +272,7 @@ async fn orchestration_that_crashes_every_worker_is_stuck_and_listed_until_resum
 async fn stuck_entity_is_reported_in_status_and_metrics_until_resumed() {
     let server = start_on(platform::fault::SimDisk::new(1), &[("work.redeliveries_max", "1")]).await;
     let http = suites::Client(server.http()[0]);
-    let told = async || {
+    let fetch = async || {
         let warnings = http.get("/api/v1/status").await.1["warnings"].to_string();
         (warnings.contains("OL-3016"), scrape(&server).await.get("outlast_entities_stuck").copied())
     };
@@ -287,12 +287,12 @@ async fn stuck_entity_is_reported_in_status_and_metrics_until_resumed() {
     drop(dying);
 
     let bench = Bench::connect(&server).await;
-    let stuck = async { while told().await != (true, Some(1.0)) {} };
-    tokio::time::timeout(DEADLINE, stuck).await.expect("it is told of");
+    let stuck = async { while fetch().await != (true, Some(1.0)) {} };
+    tokio::time::timeout(DEADLINE, stuck).await.expect("it is reported");
     drop(bench);
     http.call("POST", "/api/v1/hubs/default/entities/@counter@a/resume", None).await;
-    let resumed = async { while told().await != (false, Some(0.0)) {} };
-    tokio::time::timeout(DEADLINE, resumed).await.expect("it is told of no more");
+    let resumed = async { while fetch().await != (false, Some(0.0)) {} };
+    tokio::time::timeout(DEADLINE, resumed).await.expect("it is no longer reported");
     server.stop().await.expect("it stops");
 }
 
@@ -404,7 +404,7 @@ async fn open_node_warning_repeats() {
         let _gone = said.try_send(());
     }));
     for _ in 0..3 {
-        heard.recv().await.expect("it is said once more");
+        heard.recv().await.expect("it is reported again");
     }
     repeating.abort();
 }
@@ -420,7 +420,7 @@ async fn idle_cluster_node_stops_before_the_drain_timeout() {
     let server = start_on(disk, &settings).await;
     assert!(server.peers().is_some(), "it listens for others");
     let stopped = tokio::time::timeout(DEADLINE, server.stop()).await;
-    stopped.expect("long before its time is over").expect("nothing is broken");
+    stopped.expect("long before it expires").expect("nothing is broken");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -431,12 +431,12 @@ async fn expired_node_certificate_is_renewed_at_startup_and_its_expiry_reported(
     let entropy = platform::fault::SimEntropy::new(1);
     bootstrap::found(&files, "a", "a.example:4003", now - year * 11, &entropy).expect("a new cluster");
     let server = start_on(disk, &[("peers.listen", "127.0.0.1:0")]).await;
-    let said = async {
+    let reported = async {
         // The CA was issued for twenty years, and the node's certificate is valid for ten from now.
         let both = (Duration::from_secs(now.as_secs()) * 2 + year * 19).as_secs_f64();
         while value(&scrape(&server).await, "outlast_certificate_ends_timestamp_seconds") < both {}
     };
-    tokio::time::timeout(DEADLINE, said).await.expect("it has a new certificate");
+    tokio::time::timeout(DEADLINE, reported).await.expect("it has a new certificate");
     assert_eq!(health::ending(server.node().metrics(), now), []);
     server.stop().await.expect("an orderly stop");
 }
@@ -520,7 +520,7 @@ async fn a_disk_full_of_old_instances_can_be_purged() {
     server.stop().await.expect("it stops");
     let server = start_on(disk.clone(), &[]).await;
     disk.set_capacity(Some(1 << 30));
-    let used = (1 << 30) - disk.free_bytes("/".as_ref()).expect("a disk that answers");
+    let used = (1 << 30) - disk.free_bytes("/".as_ref()).expect("a working disk");
     // Less than a log file and four checkpoints, of 1 MiB each.
     disk.set_capacity(Some(used + (9 << 19)));
     assert_eq!(ask(&server, 60, order).await, Err(Unavailable::DiskFull));
@@ -529,7 +529,7 @@ async fn a_disk_full_of_old_instances_can_be_purged() {
         end_and_purge(&server, number).await;
     }
     disk.set_capacity(None);
-    ask(&server, 60, order).await.expect("there is room again");
+    ask(&server, 60, order).await.expect("space is free again");
     assert_eq!(scrape(&server).await["outlast_disk_full"], 0.0);
     server.stop().await.expect("it stops");
 }
@@ -544,8 +544,8 @@ async fn corrupt_table_file_closes_only_its_partition() {
     let (lost, others): (Vec<_>, Vec<_>) = ids.take(20).partition(|id| id.partition(2).0 == 0);
     drop(hub);
     server.stop().await.expect("it stops");
-    let spoilt = disk.open(file.as_ref(), platform::Mode::ReadWrite).expect("it is there");
-    spoilt.set_len(100).expect("it can be cut");
+    let corrupted = disk.open(file.as_ref(), platform::Mode::ReadWrite).expect("it is there");
+    corrupted.set_len(100).expect("it can be cut");
     let server = start_on(disk, &[]).await;
     assert_eq!(scrape(&server).await["outlast_partitions_halted"], 1.0);
     let hub = server.node().hub("default").await.expect("it is open");
@@ -561,9 +561,9 @@ async fn corrupt_table_file_closes_only_its_partition() {
     let ended = client.skip_graceful_orchestration_terminations(end).await.map(drop);
     let request = Some(proto::purge_instances_request::Request::InstanceBatch(both));
     let purged = client.purge_instances(proto::PurgeInstancesRequest { request, ..Default::default() }).await;
-    for broke_off in [ended, purged.map(drop)] {
-        let told = broke_off.expect_err("one has no rows").message().to_owned();
-        assert!(told.contains("partly applied") && !told.contains("nothing was changed"), "{told}");
+    for interrupted in [ended, purged.map(drop)] {
+        let message = interrupted.expect_err("one has no rows").message().to_owned();
+        assert!(message.contains("partly applied") && !message.contains("nothing was changed"), "{message}");
     }
     drop(hub);
     server.stop().await.expect("it stops");
@@ -576,8 +576,8 @@ async fn filtered_purge_that_hits_a_corrupt_partition_audits_its_failure() {
     let hub = server.node().hub("default").await.expect("it is open").id();
     server.stop().await.expect("it stops");
     let file = format!("/data/tables/hub-{hub}-partition-0.redb");
-    let spoilt = disk.open(file.as_ref(), platform::Mode::ReadWrite).expect("it is there");
-    spoilt.set_len(100).expect("it can be cut");
+    let corrupted = disk.open(file.as_ref(), platform::Mode::ReadWrite).expect("it is there");
+    corrupted.set_len(100).expect("it can be cut");
     let server = start_on(disk, &[]).await;
     let all =
         proto::purge_instances_request::Request::PurgeInstanceFilter(proto::PurgeInstanceFilter::default());

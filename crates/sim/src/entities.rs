@@ -75,17 +75,17 @@ impl Ledger {
     fn to_text(&self) -> String {
         let mut text = String::new();
         if !self.inside.is_empty() {
-            writeln!(text, "inside {}", self.inside).expect("a text takes what is written to it");
+            writeln!(text, "inside {}", self.inside).expect("writing to a string cannot fail");
         }
         if let Some((invariant, detail)) = &self.wrong {
             let detail = detail.replace(' ', "_");
-            writeln!(text, "wrong {invariant} {detail}").expect("a text takes what is written to it");
+            writeln!(text, "wrong {invariant} {detail}").expect("writing to a string cannot fail");
         }
         for (sender, number) in &self.last {
-            writeln!(text, "last {sender} {number}").expect("a text takes what is written to it");
+            writeln!(text, "last {sender} {number}").expect("writing to a string cannot fail");
         }
         for (by, count) in &self.totals {
-            writeln!(text, "total {by} {count}").expect("a text takes what is written to it");
+            writeln!(text, "total {by} {count}").expect("writing to a string cannot fail");
         }
         text
     }

@@ -55,12 +55,12 @@ struct Run {
 
 pub(crate) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let mut run = Run::new(options);
-    let played = (0..TICKS).try_for_each(|tick| run.tick(tick));
+    let result = (0..TICKS).try_for_each(|tick| run.tick(tick));
     let Run { marks, trace, now, .. } = run;
     let time = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
     let report =
         Report { marks, digest: trace.digest(), lines: trace.count(), text: trace.text().to_owned(), time };
-    match played {
+    match result {
         Ok(()) => Ok(report),
         Err(violation) => Err(Box::new(Failure { violation, at: time, report })),
     }
@@ -173,7 +173,7 @@ impl Run {
         };
         let sightings: Vec<_> = self.workers.iter().filter_map(sighting).collect();
         let poll = Poll {
-            sightings: &sightings,
+            observations: &sightings,
             sites: &SITES,
             timeout: self.timeout,
             now: self.now,
@@ -182,9 +182,9 @@ impl Run {
         match self.watch.observe(&self.lease, &poll) {
             Finding::Record(_) if self.is_lost(200) => {}
             Finding::Record(note) => self.apply(Command::NoteWorker(note)),
-            Finding::Steady | Finding::Deserted if self.random.chance(3) => self.operate(),
+            Finding::Steady | Finding::NoWorkers if self.random.chance(3) => self.operate(),
             Finding::Steady => {}
-            Finding::Deserted => {
+            Finding::NoWorkers => {
                 let changes = in_memory(&mut self.rows, |rows| catalog::changes_of_lease(rows, HUB));
                 match fail_over(&self.lease, &changes, &poll) {
                     Ok(_) if self.is_lost(200) => {}

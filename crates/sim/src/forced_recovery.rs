@@ -29,13 +29,13 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
         return Ok(());
     }
     let gone = world.any_below(3);
-    world.start_aside(partition, "a1");
+    world.start_once(partition, "a1");
     let soon = world.soon(0, 20 * MS);
     world.run(soon, |_| false)?;
     world.kill_for(gone, Restart::PowerCut, 2 * ELECTION);
     kill_at_a_new_segment(world, (gone + 1) % 3).map_err(|error| broken(&error))?;
     world.run(world.now + ELECTION / 2, |_| false)?;
-    end_where_nobody_leads(world)?;
+    end_leaderless_recovery(world)?;
     let is_led = world.run(world.now + ELECTION, |world| world.leader(partition).is_some())?;
     require(is_led, "DoubtCanBeEnded", || format!("nobody leads: {}", positions(world)))?;
     everything_ends(world)?;
@@ -45,20 +45,21 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
 /// Forces recovery, as an operator would, if the cluster stalls after losing a node or replica.
 pub(crate) fn end_after_a_loss(world: &mut World) -> Result<(), Violation> {
     // A node that lost synced writes stays away if the others could not elect a leader without it.
-    let is_lost_for_good = world.liar.map_or(!world.lost.is_empty(), |node| world.lost.contains(&node));
-    if is_lost_for_good || !world.harmed.is_empty() {
+    let is_permanently_lost =
+        world.lying_disk.map_or(!world.lost.is_empty(), |node| world.lost.contains(&node));
+    if is_permanently_lost || !world.faulty_disks.is_empty() {
         world.run(world.now + 2 * ELECTION, |_| false)?;
-        end_where_nobody_leads(world)?;
+        end_leaderless_recovery(world)?;
     }
     Ok(())
 }
 
 /// As `outlast doctor --force-end-recovery` does, after which the machine loses power.
-fn end_where_nobody_leads(world: &mut World) -> Result<(), Violation> {
+fn end_leaderless_recovery(world: &mut World) -> Result<(), Violation> {
     for node in 0..world.nodes.len() {
-        let mut residents = world.nodes[node].process.iter().flat_map(|process| &process.residents);
-        if world.harmed.contains(&node)
-            || !residents.any(|(of, it)| it.core.group().is_doubtful() && world.leader(*of).is_none())
+        let mut replicas = world.nodes[node].process.iter().flat_map(|process| &process.replicas);
+        if world.faulty_disks.contains(&node)
+            || !replicas.any(|(of, it)| it.core.group().is_recovering() && world.leader(*of).is_none())
         {
             continue;
         }

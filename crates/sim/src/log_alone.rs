@@ -19,23 +19,23 @@ use crate::marks::Marks;
 use crate::violation::Violation;
 
 const GROUPS: u64 = 5;
-const LIVES: u64 = 32;
+const INCARNATIONS: u64 = 32;
 
 /// Runs the WAL-only simulation for one seed.
 pub(crate) fn play(seed: u64, marks: &mut Marks) -> Result<(), Violation> {
     let random = SimEntropy::new(seed ^ 0x616c_6f6e_6500);
-    let mut alone = Alone::new(&random);
-    for _ in 0..LIVES {
+    let mut alone = WalSimulation::new(&random);
+    for _ in 0..INCARNATIONS {
         match alone.start()? {
             Some((log, damaged)) => alone.live(log, &damaged, marks)?,
-            None => alone = Alone::new(&random),
+            None => alone = WalSimulation::new(&random),
         }
     }
     alone.start().map(drop)
 }
 
 /// A disk and the history of appends to its WAL.
-struct Alone<'a> {
+struct WalSimulation<'a> {
     random: &'a SimEntropy,
     disk: SimDisk,
     workload: Workload,
@@ -46,10 +46,10 @@ struct Alone<'a> {
     /// Where bits have flipped since the last start.
     flipped: Vec<String>,
     /// Whether any bit has ever flipped, in which case the log may refuse to open.
-    has_rotted: bool,
+    is_corrupted: bool,
 }
 
-impl<'a> Alone<'a> {
+impl<'a> WalSimulation<'a> {
     fn new(random: &'a SimEntropy) -> Self {
         let seed = random.below(u64::MAX);
         Self {
@@ -59,7 +59,7 @@ impl<'a> Alone<'a> {
             written: vec![Model::default()],
             durable: 1,
             flipped: Vec::new(),
-            has_rotted: false,
+            is_corrupted: false,
         }
     }
 
@@ -69,7 +69,7 @@ impl<'a> Alone<'a> {
         let (mut log, mut found) = match Wal::open(Arc::new(self.disk.clone()), Path::new(LOG), log_options())
         {
             Ok(opened) => opened,
-            Err(_) if self.has_rotted => return Ok(None),
+            Err(_) if self.is_corrupted => return Ok(None),
             Err(error) => return Err(Violation { invariant: "NodeOpens", detail: error.to_string() }),
         };
         let flipped = std::mem::take(&mut self.flipped);
@@ -94,7 +94,7 @@ impl<'a> Alone<'a> {
         }
         self.disk.restart(if self.random.chance(700) { Restart::PowerCut } else { Restart::ProcessKilled });
         while self.random.chance(500) {
-            self.rot();
+            self.inject_corruption();
         }
         Ok(())
     }
@@ -111,7 +111,7 @@ impl<'a> Alone<'a> {
             self.append(log, &batch)?;
             if self.random.chance(8) {
                 marks.reach("log rotted while it was written");
-                self.rot();
+                self.inject_corruption();
             }
         }
         if log.usage().unreadable.is_some() {
@@ -160,8 +160,8 @@ impl<'a> Alone<'a> {
         Ok(())
     }
 
-    fn rot(&mut self) {
-        let last = storage::testing::corruption::unvouched(&self.disk, Path::new(LOG));
+    fn inject_corruption(&mut self) {
+        let last = storage::testing::corruption::unmarked_append(&self.disk, Path::new(LOG));
         let flipped = match last.filter(|_| self.random.chance(700)) {
             Some((path, place)) => {
                 corruption::flip_before(&self.disk, self.random, &path, place.end as u64 - 1)
@@ -169,7 +169,7 @@ impl<'a> Alone<'a> {
             None => corruption::flip(&self.disk, self.random),
         };
         self.flipped.extend(flipped);
-        self.has_rotted = true;
+        self.is_corrupted = true;
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Progress and results go to stderr, traces to stdout.
 
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command line program speaks to people")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 
 mod arguments;
 mod cores;

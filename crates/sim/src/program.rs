@@ -134,8 +134,8 @@ pub fn input(program: &str) -> String {
 }
 
 /// An activity's result for this input. The worker may append a mark after `#`.
-pub fn activity_result(input: &str, is_mended: bool) -> Result<String, FailureDetails> {
-    if input.starts_with("fail") || (input.starts_with("frail") && !is_mended) {
+pub fn activity_result(input: &str, is_repaired: bool) -> Result<String, FailureDetails> {
+    if input.starts_with("fail") || (input.starts_with("frail") && !is_repaired) {
         return Err(FailureDetails::new("Simulated", format!("{input} fails")));
     }
     Ok(format!("did {input}"))
@@ -192,7 +192,7 @@ pub fn additions(program: &str, ledger: u64) -> u64 {
 
 /// An entity's reply to a call that this execution did not make, if any.
 pub fn unasked_reply(events: &[HistoryEvent]) -> Option<String> {
-    let execution = Seen::of(events).execution;
+    let execution = HistoryTasks::of(events).execution;
     let request = |event: &HistoryEvent| match &event.kind {
         Some(EventKind::EntityOperationCompleted(done)) => Some(done.request_id.clone()),
         Some(EventKind::EntityOperationFailed(failed)) => Some(failed.request_id.clone()),
@@ -212,7 +212,7 @@ fn frail_inputs(sum: Sum) -> [String; 2] {
 
 /// The scheduled tasks and their outcomes, according to the history.
 #[derive(Debug, Default)]
-struct Seen<'a> {
+struct HistoryTasks<'a> {
     input: &'a str,
     instance: &'a str,
     execution: &'a str,
@@ -223,7 +223,7 @@ struct Seen<'a> {
     terminated: Option<Option<String>>,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> HistoryTasks<'a> {
     fn of(events: &'a [HistoryEvent]) -> Self {
         let mut seen = Self::default();
         events.iter().for_each(|event| seen.take(event));
@@ -282,7 +282,7 @@ impl<'a> Seen<'a> {
     }
 }
 
-impl<'a> Seen<'a> {
+impl<'a> HistoryTasks<'a> {
     /// A request id consists of the execution id and the action's id.
     fn answered(&mut self, request: &str, outcome: &'a str) {
         if let Some(id) = request.rsplit('/').next().and_then(|id| id.parse().ok()) {
@@ -293,7 +293,7 @@ impl<'a> Seen<'a> {
 
 /// One replay: the history so far and the new actions.
 struct Replay<'a> {
-    seen: Seen<'a>,
+    seen: HistoryTasks<'a>,
     sum: Sum,
     next_id: i32,
     actions: Vec<Action>,
@@ -303,7 +303,7 @@ struct Replay<'a> {
 
 /// The actions of a turn, given all events of the execution, past and new.
 pub fn turn(events: &[HistoryEvent]) -> Vec<Action> {
-    let seen = Seen::of(events);
+    let seen = HistoryTasks::of(events);
     if let Some(reason) = seen.terminated.clone() {
         return vec![complete(0, TERMINATED, reason, Vec::new())];
     }
@@ -499,7 +499,7 @@ impl Replay<'_> {
 
 /// Whether this first turn follows a continue-as-new that carried external events over.
 pub fn went_on_with_events(events: &[HistoryEvent]) -> bool {
-    let seen = Seen::of(events);
+    let seen = HistoryTasks::of(events);
     !seen.raised.is_empty() && !seen.input.starts_with(&format!("{:016x}", Sum::START.0))
 }
 

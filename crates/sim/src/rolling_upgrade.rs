@@ -74,12 +74,12 @@ struct Run {
 
 pub(crate) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let mut run = Run::new(options);
-    let played = run.play();
+    let result = run.play();
     let Run { marks, trace, now, .. } = run;
     let time = now * 1_000_000;
     let report =
         Report { marks, digest: trace.digest(), lines: trace.count(), text: trace.text().to_owned(), time };
-    match played {
+    match result {
         Ok(()) => Ok(report),
         Err(violation) => Err(Box::new(Failure { violation, at: time, report })),
     }

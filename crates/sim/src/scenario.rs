@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::id::PartitionId;
 use partition::core::Partition;
 use partition::messages::Event;
-use partition::replica::{ASIDE_TICKS, Pace};
+use partition::replica::{LEADER_PAUSE_TICKS, Pace};
 use platform::fault::Restart;
 use replication::testing::{Cluster as Groups, Faults as Troubled};
 use replication::{Membership, ReplicaId};
@@ -27,13 +27,13 @@ use crate::whole;
 use crate::witness;
 
 /// The length of the fault phase.
-const TROUBLE: Micros = 1_500 * MS;
+const FAULT_PHASE: Micros = 1_500 * MS;
 /// The time allowed for all work to finish after the fault phase.
 pub(crate) const PEACE: Micros = 60_000 * MS;
 /// How long a partition may be without a leader once its node is gone and the others are reachable.
 const MISSED_WITHIN: Micros = 800 * MS;
 /// The polling interval while waiting for descendants to end.
-const LOOK_EVERY: Micros = 200 * MS;
+const POLL_INTERVAL: Micros = 200 * MS;
 
 /// Steps in the Raft-only simulation.
 const GROUP_STEPS: usize = 2_000;
@@ -125,7 +125,7 @@ pub fn run(options: Options) -> Result<Report, Box<Failure>> {
 
 fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
     let play_in = |mut world: World, play: fn(&mut World) -> Result<(), Violation>| (play(&mut world), world);
-    let (played, mut world) = match options.shape {
+    let (result, mut world) = match options.shape {
         Shape::Voters(voters) => play_in(partitions(options, voters), play),
         Shape::Upgrade => return crate::rolling_upgrade::run(options),
         Shape::Flapping => return crate::flapping::run(options),
@@ -134,7 +134,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
         Shape::Backup => backup::play(options),
         Shape::Recovery => recovery::play(options),
     };
-    match played {
+    match result {
         Ok(()) => Ok(report(&world)),
         // The replica's rows are ahead of its remaining log, so it stays down until it is replaced.
         Err(violation) if violation.invariant == violation::NOTICED => {
@@ -157,7 +157,7 @@ fn partitions(options: Options, voters: u64) -> World {
         backup: None,
     };
     let nodes = usize::try_from(setup.nodes).unwrap_or(1);
-    let plan = faults::plan(options.seed, nodes, setup.partitions, TROUBLE);
+    let plan = faults::plan(options.seed, nodes, setup.partitions, FAULT_PHASE);
     let mut world = World::new(setup, plan, options.keep_trace);
     if nodes > 1 {
         (world.network.lost, world.network.doubled, world.network.late) = (20, 20, 50);
@@ -190,17 +190,17 @@ fn play_groups(setup: &Setup) -> Result<(), Violation> {
 
 fn play(world: &mut World) -> Result<(), Violation> {
     play_groups(&world.setup)?;
-    world.run(TROUBLE, |_| false)?;
+    world.run(FAULT_PHASE, |_| false)?;
     world.heal();
     everything_ends(world)?;
     replicas_agree(world)?;
     let lost = world.checkers.ahead.take_lost(&world.checkers.committed);
     world.marks.reach_times("activity ran whose turn was lost", lost);
     (0..world.nodes.len()).for_each(|node| world.kill(node, Restart::PowerCut));
-    world.look_again(false);
+    world.recheck(false);
     everything_ends(world)?;
     replicas_agree(world)?;
-    world.look_again(true);
+    world.recheck(true);
     everything_ends(world)?;
     removals_reach_all(world)?;
     replicas_agree(world)?;
@@ -222,11 +222,11 @@ fn timer_is_due_in_a_hand_over(world: &mut World) -> Result<(), Violation> {
     else {
         return Ok(());
     };
-    world.start_aside(partition, "t80");
+    world.start_once(partition, "t80");
     world.run(world.now + 40 * MS, |_| false)?;
-    let lasts = world.hand_over_in_vain(partition, (leader + 1) % world.nodes.len(), 150)?;
+    let lasts = world.inject_failed_transfer(partition, (leader + 1) % world.nodes.len(), 150)?;
     world.run(world.now + lasts, |_| false)?;
-    world.network.mend();
+    world.network.heal_links();
     everything_ends(world)?;
     replicas_agree(world)
 }
@@ -236,7 +236,7 @@ fn lost_leader_is_missed(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
     let is_in_idle_mode = |world: &World| {
         let leader = world.leader(partition).and_then(|node| world.nodes.get(node));
-        let core = leader.and_then(|node| Some(&node.process.as_ref()?.residents.get(&partition)?.core));
+        let core = leader.and_then(|node| Some(&node.process.as_ref()?.replicas.get(&partition)?.core));
         core.is_some_and(|core| core.pace() == Pace::Slow)
     };
     let was_in_idle_mode = world.run(world.now + 2_000 * MS, is_in_idle_mode)?;
@@ -253,15 +253,15 @@ fn lost_leader_is_missed(world: &mut World) -> Result<(), Violation> {
     replicas_agree(world)
 }
 
-/// StalledLeaderGivesWay: a partition whose leader's disk hangs goes on without it, though its node
+/// StalledLeaderGivesWay: a partition whose leader's disk hangs continues without it, though its node
 /// is reachable.
 fn stalled_leader_gives_way(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
-    let is_played = world.setup.seed % 5 == 1 && has_a_spare_voter(world, partition);
-    let Some(stalled) = world.leader(partition).filter(|_| is_played) else { return Ok(()) };
+    let is_selected = world.setup.seed % 5 == 1 && has_a_spare_voter(world, partition);
+    let Some(stalled) = world.leader(partition).filter(|_| is_selected) else { return Ok(()) };
     world.marks.reach("disk of a leader hung");
     world.on_disk(stalled, |disk| disk.slow_syncs(1_000, Duration::from_micros(2 * MISSED_WITHIN)));
-    world.start_aside(partition, "a1");
+    world.start_once(partition, "a1");
     let is_replaced = |world: &World| world.leader(partition).is_some_and(|leader| leader != stalled);
     let replaced = world.run(world.now + MISSED_WITHIN, is_replaced)?;
     require(replaced, "StalledLeaderGivesWay", || format!("node {stalled} hangs: {}", positions(world)))?;
@@ -274,23 +274,26 @@ fn stalled_leader_gives_way(world: &mut World) -> Result<(), Violation> {
 /// SteppingAsideEnds: after a leader steps aside, the others elect a new one. If they lack a quorum, it leads again.
 fn leader_steps_aside(world: &mut World) -> Result<(), Violation> {
     let partition = PartitionId(0);
-    let is_played = world.setup.seed % 16 == 8 && has_a_spare_voter(world, partition);
-    let leader = world.leader(partition).filter(|_| is_played);
-    let Some(life) = leader.and_then(|node| world.life(node)) else { return Ok(()) };
+    let is_selected = world.setup.seed % 16 == 8 && has_a_spare_voter(world, partition);
+    let leader = world.leader(partition).filter(|_| is_selected);
+    let Some(process_id) = leader.and_then(|node| world.process_id(node)) else { return Ok(()) };
     world.marks.reach("leader stepped aside");
-    world.start_aside(partition, "a1");
+    world.start_once(partition, "a1");
     world.run(world.now + 2 * TICK, |_| false)?;
     let is_needed = world.random.chance(500);
     if is_needed {
-        world.hand_over_in_vain(partition, (life.node + 1) % world.nodes.len(), 0)?;
+        world.inject_failed_transfer(partition, (process_id.node + 1) % world.nodes.len(), 0)?;
     }
-    world.feed(life, partition, Event::StepAside)?;
+    world.feed(process_id, partition, Event::PauseLeader)?;
     world.run(world.now + 2 * TICK, |_| false)?;
-    let patience = if is_needed { u64::from(ASIDE_TICKS) * TICK } else { 0 };
-    let is_led = |world: &World| world.leader(partition).is_some_and(|node| is_needed || node != life.node);
-    let led = world.run(world.now + patience + MISSED_WITHIN, is_led)?;
-    require(led, "SteppingAsideEnds", || format!("node {} keeps still: {}", life.node, positions(world)))?;
-    world.network.mend();
+    let grace = if is_needed { u64::from(LEADER_PAUSE_TICKS) * TICK } else { 0 };
+    let is_led =
+        |world: &World| world.leader(partition).is_some_and(|node| is_needed || node != process_id.node);
+    let led = world.run(world.now + grace + MISSED_WITHIN, is_led)?;
+    require(led, "SteppingAsideEnds", || {
+        format!("node {} keeps still: {}", process_id.node, positions(world))
+    })?;
+    world.network.heal_links();
     everything_ends(world)?;
     replicas_agree(world)
 }
@@ -304,7 +307,7 @@ fn has_a_spare_voter(world: &World, partition: PartitionId) -> bool {
 fn damage(world: &mut World) -> Result<(), Violation> {
     // Wait for the idle WAL's durability marker. Before that, a corrupt last append looks like a torn write.
     world.run(world.now + 700 * MS, |_| false)?;
-    if !world.has_vouched(0) {
+    if !world.is_marked_durable(0) {
         return Ok(());
     }
     let known: Vec<_> = world.committed_on(0);
@@ -317,7 +320,7 @@ fn damage(world: &mut World) -> Result<(), Violation> {
     }
     let Some(flipped) = world.flip_bit(0) else { return Ok(()) };
     let until = world.now + 2_000 * MS;
-    let noticed = match world.run(until, agreed).and_then(|_| world.look_at_all()) {
+    let noticed = match world.run(until, agreed).and_then(|_| world.check_all_replicas()) {
         Ok(()) => false,
         Err(violation) if NOTICED.contains(&violation.invariant) => true,
         Err(violation) => return Err(violation),
@@ -336,7 +339,7 @@ fn damage(world: &mut World) -> Result<(), Violation> {
 const NOTICED: &[&str] = &["NodeOpens", "NothingHalts"];
 
 pub(crate) fn everything_ends(world: &mut World) -> Result<(), Violation> {
-    world.end_errands()?;
+    world.finish_auxiliary()?;
     let until = world.now + PEACE;
     let ended = world.run(until, |world| world.clients.all_ended())?;
     require(ended, "EverythingEnds", || format!("still open: {}", world.clients.waiting().join(", ")))?;
@@ -345,7 +348,7 @@ pub(crate) fn everything_ends(world: &mut World) -> Result<(), Violation> {
         require(world.now < until + PEACE, "EverythingEnds", || {
             format!("{} descendants are still open", world.open_instances())
         })?;
-        world.run(world.now + LOOK_EVERY, |_| false)?;
+        world.run(world.now + POLL_INTERVAL, |_| false)?;
     }
     Ok(())
 }
@@ -355,7 +358,7 @@ fn removals_reach_all(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     while let Some(left) = world.left_below_removed() {
         require(world.now < until, "RemovalsReachAll", || format!("{left} is still there"))?;
-        world.run(world.now + LOOK_EVERY, |_| false)?;
+        world.run(world.now + POLL_INTERVAL, |_| false)?;
     }
     Ok(())
 }
@@ -364,11 +367,11 @@ pub(crate) fn replicas_agree(world: &mut World) -> Result<(), Violation> {
     let (until, idle) = (world.now + PEACE, world.idle_payloads()?);
     let agreed = world.run(until, agreed)?;
     require(agreed, "ReplicasAgree", || format!("some replica does not catch up: {}", positions(world)))?;
-    world.look_at_all()?;
+    world.check_all_replicas()?;
     every_tick_fires(world)?;
     payloads_are_named(world)?;
     world.marks.reach_times("payload that nothing names removed", idle.unwrap_or(0));
-    everything_is_told(world)
+    all_events_are_delivered(world)
 }
 
 fn every_tick_fires(world: &mut World) -> Result<(), Violation> {
@@ -377,7 +380,7 @@ fn every_tick_fires(world: &mut World) -> Result<(), Violation> {
     require(rested, "TicksFireOnce", || "some schedule has no end".to_owned())?;
     // The last run may still be in flight to another partition.
     world.run(world.now + 500 * MS, |_| false)?;
-    world.look_at_ticks()
+    world.check_ticks()
 }
 
 /// Checks that unreferenced payloads are deleted when they expire.
@@ -387,21 +390,21 @@ fn payloads_are_named(world: &mut World) -> Result<(), Violation> {
         require(world.now < until, "PayloadsAreNamed", || {
             "some payload that nothing names stays".to_owned()
         })?;
-        world.run(world.now + LOOK_EVERY, |_| false)?;
+        world.run(world.now + POLL_INTERVAL, |_| false)?;
     }
     Ok(())
 }
 
-fn everything_is_told(world: &mut World) -> Result<(), Violation> {
+fn all_events_are_delivered(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
     loop {
         let rested = world.run(until, World::senders_are_idle)?;
         require(rested, "EverythingIsTold", || "some courier has no end".to_owned())?;
         if !world.resend_letters() {
-            return world.look_at_deliveries();
+            return world.check_deliveries();
         }
         // Wait until redelivery is requested and has started.
-        world.run(world.now + LOOK_EVERY, |_| false)?;
+        world.run(world.now + POLL_INTERVAL, |_| false)?;
         require(world.now < until, "EverythingIsTold", || "some letter stays".to_owned())?;
     }
 }
@@ -409,12 +412,12 @@ fn everything_is_told(world: &mut World) -> Result<(), Violation> {
 /// Describes each replica's position, to diagnose lag.
 pub(crate) fn positions(world: &World) -> String {
     let of_node = |(node, state): (usize, &Node)| {
-        let residents = state.process.iter().flat_map(|process| &process.residents);
-        let groups = residents.map(move |(partition, resident)| {
+        let replicas = state.process.iter().flat_map(|process| &process.replicas);
+        let groups = replicas.map(move |(partition, hosted)| {
             format!(
                 "node {node} {partition:?} {:?} of {:?}",
-                resident.core.group(),
-                resident.core.group().members()
+                hosted.core.group(),
+                hosted.core.group().members()
             )
         });
         groups.collect::<Vec<_>>()
@@ -427,7 +430,7 @@ pub(crate) fn agreed(world: &World) -> bool {
     world.wanted.iter().all(|(partition, wanted)| {
         let core = |node: usize| {
             let process = world.nodes.get(node)?.process.as_ref()?;
-            process.residents.get(partition).map(|resident| &resident.core)
+            process.replicas.get(partition).map(|hosted| &hosted.core)
         };
         let Some(leader) = world.leader(*partition).and_then(core) else { return false };
         let members = Membership::of_voters(wanted.iter().copied().map(ReplicaId));

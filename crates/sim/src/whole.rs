@@ -11,14 +11,14 @@ use crate::cluster::process::{CATALOG, Setup};
 use crate::cluster::queue::{MS, Micros};
 use crate::control::node_lease::{DRIFT_MAX, LEASE};
 use crate::faults::damage;
-use crate::faults::whole::{Of, plan, plan_without_catalog};
+use crate::faults::whole::{ClusterSize, plan, plan_without_catalog};
 use crate::scenario::{PEACE, everything_ends};
 use crate::violation::{Violation, require};
 
 /// The length of the fault phase.
-const TROUBLE: Micros = 3_000 * MS;
+const FAULT_PHASE: Micros = 3_000 * MS;
 /// The polling interval while waiting for convergence.
-const LOOK_EVERY: Micros = 100 * MS;
+const POLL_INTERVAL: Micros = 100 * MS;
 /// How long the catalog is halted before the first client starts.
 const HALTED_BEFORE: Micros = 4 * LEASE;
 
@@ -45,13 +45,13 @@ pub(crate) fn world(seed: u64, keep_trace: bool) -> World {
     let nodes = 3 + random.below(if random.chance(600) { 3 } else { 7 });
     let sites = if random.chance(800) { 3 } else { 1 + random.below(2) };
     let partitions = 2 + u32::from(random.chance(300));
-    let of = Of { nodes: usize::try_from(nodes).unwrap_or(3), sites, partitions };
+    let of = ClusterSize { nodes: usize::try_from(nodes).unwrap_or(3), sites, partitions };
     // Two full sites, either of which may be lost, and a witness site.
     let witness = sites == 3 && seed % 4 == 3;
     let mut setup = Setup { seed, voters: 3, nodes, partitions, sites, witness, backup: None };
-    setup.voters = replicas(seed).min(setup.room_without(&[]));
+    setup.voters = replicas(seed).min(setup.capacity_without(&[]));
     let plan = if halts_catalog(seed) { plan_without_catalog } else { plan };
-    let mut world = World::new(setup, plan(seed, of, TROUBLE), keep_trace);
+    let mut world = World::new(setup, plan(seed, of, FAULT_PHASE), keep_trace);
     if random.chance(300) {
         world.marks.reach("clocks go at different paces");
         for node in &mut world.nodes {
@@ -66,18 +66,18 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
     let halted_at = halts_catalog(world.setup.seed).then(|| halt_catalog(world)).transpose()?;
     (world.network.lost, world.network.doubled, world.network.late) = (10, 10, 30);
     let clients = world.clients.len().max(1) as u64;
-    world.begin(TROUBLE / 2 / clients);
-    world.run(world.now + TROUBLE, |_| false)?;
+    world.begin(FAULT_PHASE / 2 / clients);
+    world.run(world.now + FAULT_PHASE, |_| false)?;
     world.heal();
     if let Some(index) = halted_at {
         ends_without_catalog(world, index)?;
     }
-    world.bring_liar_back()?;
+    world.restart_after_lost_syncs()?;
     crate::forced_recovery::end_after_a_loss(world)?;
     everything_ends(world)?;
     settles(world)?;
     if let Some((partition, how)) = damage::of_several(world.setup.seed, world.setup.partitions) {
-        world.harm_several(partition, how)?;
+        world.corrupt_several(partition, how)?;
         settles(world)?;
     }
     if world.setup.witness {
@@ -89,7 +89,7 @@ pub(crate) fn play(world: &mut World) -> Result<(), Violation> {
         settles(world)?;
     }
     (0..world.nodes.len()).for_each(|node| world.kill(node, Restart::PowerCut));
-    world.look_again(false);
+    world.recheck(false);
     everything_ends(world)?;
     settles(world)?;
     if world.setup.seed % 4 >= 2 {
@@ -113,9 +113,9 @@ fn ends_without_catalog(world: &mut World, index: u64) -> Result<(), Violation> 
     let ended = world.run(world.now + PEACE, |world| world.clients.all_ended())?;
     require(ended, "WorkNeedsNoCatalog", || format!("still open: {}", world.clients.waiting().join(", ")))?;
     everything_ends(world)?;
-    let stands = (world.leader(CATALOG), world.checkers.committed.highest(CATALOG));
-    require(stands == (None, index), "WorkNeedsNoCatalog", || {
-        format!("the catalog was halted at {index}, and its leader and index are {stands:?}")
+    let state = (world.leader(CATALOG), world.checkers.committed.highest(CATALOG));
+    require(state == (None, index), "WorkNeedsNoCatalog", || {
+        format!("the catalog was halted at {index}, and its leader and index are {state:?}")
     })?;
     world.marks.reach("all work ended without the catalog");
     world.catalog_mute_until = 0;
@@ -126,13 +126,13 @@ fn ends_without_catalog(world: &mut World, index: u64) -> Result<(), Violation> 
 /// catalog's placement.
 pub(crate) fn settles(world: &mut World) -> Result<(), Violation> {
     let until = world.now + PEACE;
-    while let Some(why) = world.unsettled() {
+    while let Some(why) = world.unconverged() {
         require(world.now < until, "ClusterSettles", || {
             format!("{why}: {}", crate::scenario::positions(world))
         })?;
-        world.run(world.now + LOOK_EVERY, |_| false)?;
+        world.run(world.now + POLL_INTERVAL, |_| false)?;
     }
-    world.look_at_spread()?;
+    world.check_spread()?;
     world.check_audit_log()?;
-    world.look_at_all()
+    world.check_all_replicas()
 }

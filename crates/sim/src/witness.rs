@@ -10,7 +10,7 @@ use engine::partition::command::{Command, RaiseEvent};
 use platform::fault::Restart;
 use replication::{Group, Membership, ReplicaId};
 
-use crate::cluster::queue::{Asker, MS, Micros};
+use crate::cluster::queue::{MS, Micros, Requester};
 use crate::cluster::{World, group_on};
 use crate::scenario::{positions, replicas_agree};
 use crate::violation::{Violation, require};
@@ -35,7 +35,7 @@ pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
     // All at once: the leader has sent them before it learns that the witness is full.
     (0..REQUESTS).for_each(|_| ask(world));
     world.run(world.now + EVERY, |_| false)?;
-    let has_room = keep_asking(world, has_room)?;
+    let has_room = keep_asking(world, has_capacity)?;
     let Some(leader) = world.leader(PARTITION).filter(|_| has_room) else { return Ok(()) };
     world.kill_for(1 - leader, Restart::ProcessKilled, REQUESTS * EVERY + CHANGED_WITHIN);
     if world.setup.seed % 16 < 8 {
@@ -47,9 +47,9 @@ pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
     }
     world.want_members(PARTITION, [leader, WITNESS].map(|node| node as u64 + 1).into())?;
     let left = Membership::of_voters(world.wanted[&PARTITION].iter().copied().map(ReplicaId));
-    let is_rid = |world: &World| group(world, leader).is_some_and(|group| group.members() == &left);
-    let is_rid = world.run(world.now + CHANGED_WITHIN, is_rid)?;
-    require(is_rid, "FullWitnessLetsVotersGo", || positions(world))?;
+    let is_removed = |world: &World| group(world, leader).is_some_and(|group| group.members() == &left);
+    let is_removed = world.run(world.now + CHANGED_WITHIN, is_removed)?;
+    require(is_removed, "FullWitnessLetsVotersGo", || positions(world))?;
     want_all(world)
 }
 
@@ -69,7 +69,7 @@ fn restart_while_full(world: &mut World) -> Result<(), Violation> {
 }
 
 /// Whether the witness has caught up and is not full. It compacts only after further writes.
-fn has_room(world: &World) -> bool {
+fn has_capacity(world: &World) -> bool {
     let leader = world.leader(PARTITION).and_then(|leader| group(world, leader));
     let both = group(world, WITNESS).zip(leader);
     both.is_some_and(|(witness, leader)| !witness.is_full() && witness.last() == leader.last())
@@ -97,7 +97,7 @@ fn ask(world: &mut World) {
     let Some(leader) = world.leader(PARTITION) else { return };
     let instance = name_in("nobody", PARTITION, world.setup.partitions);
     let event = RaiseEvent { instance, name: "in vain ".repeat(8), ..RaiseEvent::default() };
-    world.bring(world.now, (leader, PARTITION), Command::RaiseEvent(event), Asker::Peer);
+    world.upload_and_send(world.now, (leader, PARTITION), Command::RaiseEvent(event), Requester::Peer);
 }
 
 fn group(world: &World, node: usize) -> Option<&Group> {

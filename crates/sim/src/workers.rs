@@ -16,9 +16,9 @@ use partition::messages::Unavailable;
 use platform::fault::SimEntropy;
 use prost::Message as _;
 
-use crate::checkers::histories::Given;
+use crate::checkers::histories::DispatchedTurn;
 use crate::cluster::World;
-use crate::cluster::queue::{Asker, MS, Micros};
+use crate::cluster::queue::{MS, Micros, Requester};
 use crate::violation::{Violation, require};
 use crate::{entities, program};
 
@@ -62,7 +62,7 @@ impl Workers {
     }
 
     /// The worker's response delay; `None` if it never responds.
-    fn whim(&self, healed: bool) -> Option<Micros> {
+    fn response_delay(&self, healed: bool) -> Option<Micros> {
         let usual = 100 + self.random.below(2 * MS);
         match self.random.below(100) {
             _ if healed => Some(usual),
@@ -81,8 +81,8 @@ impl World {
         let (done, command) = match item {
             Item::Turn(turn, epoch) => self.turn(turn, *epoch)?,
             Item::Activity(task, epoch) => {
-                let is_mended = self.clients.is_mended(&task.key.instance);
-                activity(task, *epoch, number, is_mended)
+                let is_repaired = self.clients.is_fixed(&task.key.instance);
+                activity(task, *epoch, number, is_repaired)
             }
             Item::Batch(batch, epoch) => {
                 let taken = self.workers.takes_operations(batch.operations.len(), self.healed);
@@ -99,9 +99,9 @@ impl World {
         };
         self.trace.line(format_args!("{} item {number} {done:?}", self.now));
         self.workers.items.insert(number, done);
-        let Some(takes) = self.workers.whim(self.healed) else { return Ok(()) };
+        let Some(takes) = self.workers.response_delay(self.healed) else { return Ok(()) };
         let to = self.leader(partition).unwrap_or(0);
-        self.bring(self.now + takes, (to, partition), command, Asker::Worker(number));
+        self.upload_and_send(self.now + takes, (to, partition), command, Requester::Worker(number));
         Ok(())
     }
 
@@ -115,7 +115,7 @@ impl World {
             self.marks.reach("turn that takes only some of its events");
         }
         let (instance, execution) = (turn.instance.as_str(), turn.execution.as_str());
-        self.checkers.histories.on_turn(&Given {
+        self.checkers.histories.on_turn(&DispatchedTurn {
             instance,
             execution,
             turn: turn.turn,
@@ -211,10 +211,10 @@ pub(crate) fn token(epoch: Epoch) -> TokenEpoch {
     TokenEpoch { lineage: epoch.lineage.0, lease: epoch.lease.0, term: epoch.term }
 }
 
-fn activity(task: &ActivityTask, epoch: Epoch, number: u64, is_mended: bool) -> (Done, Command) {
+fn activity(task: &ActivityTask, epoch: Epoch, number: u64, is_repaired: bool) -> (Done, Command) {
     let mark = format!("#{number}");
     let (result, failure) =
-        match program::activity_result(task.input.as_deref().unwrap_or_default(), is_mended) {
+        match program::activity_result(task.input.as_deref().unwrap_or_default(), is_repaired) {
             Ok(result) => (Some(format!("{result}{mark}")), None),
             Err(failure) => (None, Some(failure)),
         };

@@ -117,13 +117,13 @@ impl Error {
     }
 
     /// Adds the operation and path to an I/O error; lack of space becomes `Full`.
-    pub(crate) fn io(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full { path, bytes: 0 },
-            io::ErrorKind::NotFound => Self::Missing { path, why: format!("{doing}: {source}") },
+            io::ErrorKind::NotFound => Self::Missing { path, why: format!("{operation}: {source}") },
             // `io::ErrorKind` is a foreign, non-exhaustive enum.
-            _other => Self::Io { doing, path, source },
+            _other => Self::Io { doing: operation, path, source },
         }
     }
 }

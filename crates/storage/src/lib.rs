@@ -18,6 +18,6 @@ pub mod tables;
 pub mod testing;
 
 pub use error::Error;
-pub use log::{Damage, GroupKey, GroupLog, Record, Recovered, Remains, Roster, TailReport, Usage, Wal};
+pub use log::{Damage, GroupKey, GroupLog, Record, Recovered, Roster, SurvivingTail, TailReport, Usage, Wal};
 pub use scrub::ScrubReport;
 pub use tables::{Applied, Batch, Durability, Tables};

@@ -22,14 +22,14 @@ fn pages(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 /// A command as a page shows it.
-struct Shown<'a> {
+struct DocumentedCommand<'a> {
     text: &'a str,
     /// In a code block, meant to be copied, as opposed to inline.
     is_whole: bool,
 }
 
 /// Extracts a page's commands. If it uses prompts, block lines without one are output.
-fn commands(page: &str) -> Vec<Shown<'_>> {
+fn commands(page: &str) -> Vec<DocumentedCommand<'_>> {
     let has_prompts = page.lines().any(|line| line.starts_with("$ "));
     let mut in_block = false;
     let mut found = Vec::new();
@@ -38,9 +38,11 @@ fn commands(page: &str) -> Vec<Shown<'_>> {
             in_block = !in_block;
         } else if in_block {
             let typed = if has_prompts { line.strip_prefix("$ ") } else { Some(line) };
-            found.extend(typed.map(|text| Shown { text, is_whole: true }));
+            found.extend(typed.map(|text| DocumentedCommand { text, is_whole: true }));
         } else {
-            found.extend(line.split('`').skip(1).step_by(2).map(|text| Shown { text, is_whole: false }));
+            found.extend(
+                line.split('`').skip(1).step_by(2).map(|text| DocumentedCommand { text, is_whole: false }),
+            );
         }
     }
     found.retain(|shown| shown.text.starts_with("outlast "));
@@ -68,7 +70,7 @@ pub(super) fn words(command: &str) -> Vec<String> {
     words
 }
 
-impl Shown<'_> {
+impl DocumentedCommand<'_> {
     /// The parse error, if any.
     fn complaint(&self) -> Option<String> {
         // The command ends at a comment, a remark after spaces, or the next program.
@@ -84,9 +86,9 @@ impl Shown<'_> {
                 | ErrorKind::MissingSubcommand
                 | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
         );
-        let is_said = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
-        let told = || format!("{command}: {}", error.to_string().lines().next().unwrap_or_default());
-        (!is_said && (self.is_whole || !is_begun)).then(told)
+        let is_help = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
+        let message = || format!("{command}: {}", error.to_string().lines().next().unwrap_or_default());
+        (!is_help && (self.is_whole || !is_begun)).then(message)
     }
 }
 
@@ -100,8 +102,8 @@ fn every_documented_command_parses() {
         let text = std::fs::read_to_string(&page).expect("a page is text");
         let shown = commands(&text);
         count += shown.len();
-        let complaints = shown.iter().filter_map(Shown::complaint);
-        wrong.extend(complaints.map(|complaint| format!("{}: {complaint}", page.display())));
+        let problems = shown.iter().filter_map(DocumentedCommand::complaint);
+        wrong.extend(problems.map(|problem| format!("{}: {problem}", page.display())));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(count > 100, "{count} commands");

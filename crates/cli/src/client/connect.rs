@@ -91,10 +91,10 @@ pub(super) fn authorization(global: &Global, server: &str) -> Result<Option<Head
 }
 
 pub(super) fn bearer(token: &str) -> Result<HeaderValue, Failed> {
-    let mut proof = HeaderValue::try_from(format!("Bearer {}", token.trim()))
+    let mut bearer = HeaderValue::try_from(format!("Bearer {}", token.trim()))
         .map_err(|_| Failed::usage("the token contains invalid characters"))?;
-    proof.set_sensitive(true);
-    Ok(proof)
+    bearer.set_sensitive(true);
+    Ok(bearer)
 }
 
 /// Whether the address speaks only HTTP/2, as the gRPC port does. It may close an HTTP/1.1 connection without

@@ -37,14 +37,14 @@ pub(crate) fn after_changes(failed: Failed) -> Failed {
 
 /// The result of a command on Ctrl-C. Prints nothing if the command only read.
 pub(crate) fn interrupted() -> Result<Exit, Failed> {
-    const SAID: &str = "interrupted; changes already sent are not rolled back";
+    const MESSAGE: &str = "interrupted; changes already sent are not rolled back";
     if IS_CHANGE_UNANSWERED.load(Ordering::Relaxed) {
-        return Err(Failed::new(Exit::Interrupted, &codes::OUTCOME_UNKNOWN, SAID)
+        return Err(Failed::new(Exit::Interrupted, &codes::OUTCOME_UNKNOWN, MESSAGE)
             .not_happened("the change may or may not have been applied")
             .next("check the current state before you retry"));
     }
     if HAS_SENT_CHANGE.load(Ordering::Relaxed) {
-        note(SAID);
+        note(MESSAGE);
     }
     Ok(Exit::Interrupted)
 }

@@ -180,8 +180,9 @@ impl Client {
 
     fn unreachable(&self, error: &hyper_util::client::legacy::Error, changes: bool) -> Failed {
         let causes = || std::iter::successors(std::error::Error::source(error), |cause| cause.source());
-        let is_strange = causes().any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse));
-        if is_strange || (!error.is_connect() && connect::is_for_sdks(&self.server)) {
+        let is_protocol_error =
+            causes().any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse));
+        if is_protocol_error || (!error.is_connect() && connect::is_for_sdks(&self.server)) {
             return self.not_the_api("not HTTP/1.1");
         }
         if !error.is_connect() {
@@ -212,7 +213,7 @@ impl Client {
     fn problem(&self, status: StatusCode, body: &[u8], changes: bool) -> Failed {
         match serde_json::from_slice(body) {
             Ok(api::ProblemBody { code, detail, next, .. }) => {
-                Failed::told(exit_of(status, &code), &code, &detail, &next)
+                Failed::from_server(exit_of(status, &code), &code, &detail, &next)
             }
             // A proxy returns these even if the server received the request.
             Err(_) if matches!(status.as_u16(), 502 | 504) => self.lost(changes),
@@ -258,7 +259,7 @@ mod tests {
         };
         assert_eq!(
             problem(StatusCode::NOT_FOUND, "OL-2010"),
-            Failed::told(Exit::NotFound, "OL-2010", "why", "look")
+            Failed::from_server(Exit::NotFound, "OL-2010", "why", "look")
         );
         assert_eq!(
             problem(StatusCode::CONFLICT, codes::CONFIRMATION_MISSING.id).exit(),

@@ -206,7 +206,7 @@ impl Run {
         global: &Global,
     ) -> Result<Option<String>, Failed> {
         let began = Instant::now();
-        let tell =
+        let report =
             |text: String| global.hint(&format!("{:>9}  {}", seconds(began.elapsed()), cell::plain(&text)));
         while let Some(left) = self.duration.checked_sub(began.elapsed()) {
             let mut request = draws.draw();
@@ -215,12 +215,12 @@ impl Run {
             match cluster.client.send(api::start_fault(&request)).await {
                 Ok(started) => {
                     let api::Fault { id, kind, target, seconds: length, .. } = &started.value;
-                    tell(format!("fault {id}: {kind} of {target} for {length}s"));
+                    report(format!("fault {id}: {kind} of {target} for {length}s"));
                     injected.push(api::Fault { state: api::FaultState::Ended, ..started.value.clone() });
                     sleep(Duration::from_secs((*length).into())).await;
                 }
                 Err(failed) if is_skipped(&failed) => {
-                    tell(format!("skipped {}: {}", request.kind, failed.happened()))
+                    report(format!("skipped {}: {}", request.kind, failed.happened()))
                 }
                 Err(failed) => return Err(failed),
             }

@@ -210,17 +210,17 @@ impl Token {
         let data = directory.find_to_write()?;
         let valid = parse_valid(&valid)?;
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
-        let made =
+        let created =
             tokens::make_for(&Files::new(disk, &data), rejoin.as_deref(), valid, clock.wall(), &*entropy);
-        let made = made.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
-        let token = made.encode();
+        let created = created.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
+        let token = created.encode();
         let json = json!({ "schema": 1, "token": token, "valid_seconds": valid.as_secs() });
         output::print_token(Some(&token), &json, global)?;
         if !global.quiet {
             note("\nkeep the token secret: it lets one node join the cluster. On the new machine, run:");
             let flags = rejoin.map(|name| format!(" --name {name} --rejoin")).unwrap_or_default();
             note(&format!("  outlast serve --join TOKEN --address HOST:4003{flags}"));
-            near_only(&made.address).iter().for_each(|line| note(line));
+            near_only(&created.address).iter().for_each(|line| note(line));
         }
         Ok(Exit::Done)
     }
@@ -232,8 +232,8 @@ impl Certificate {
         let data = directory.find()?;
         let place = data.display().to_string();
         let Platform { disk, clock, entropy: _, calm: _ } = Platform::real();
-        let made = clients::certificate(&Files::new(disk, &data), &names, clock.wall());
-        let made = made.map_err(|refusal| failed(&place, &refusal))?;
+        let created = clients::certificate(&Files::new(disk, &data), &names, clock.wall());
+        let created = created.map_err(|refusal| failed(&place, &refusal))?;
         let put = |name: &str, text: &str, mode| {
             let path = out.join(name);
             // Replace the file atomically: the old one may be in use, or have looser permissions.
@@ -246,9 +246,9 @@ impl Certificate {
         };
         let files = CertificateFiles {
             schema: 1,
-            key: put("server.key", &made.key, 0o600)?,
-            certificate: put("server.pem", &made.certificate, 0o644)?,
-            authority: put("ca.pem", &made.ca, 0o644)?,
+            key: put("server.key", &created.key, 0o600)?,
+            certificate: put("server.pem", &created.certificate, 0o644)?,
+            authority: put("ca.pem", &created.ca, 0o644)?,
         };
         output::show(&Document::new(files), FILES, global)?;
         if !global.quiet {
@@ -266,9 +266,9 @@ impl CreateCa {
             return Err(Failed::usage(format!("{file} already exists, and may be installed on nodes")));
         }
         let Platform { disk, clock, .. } = Platform::real();
-        let made = ca_rotation::make(&Files::new(disk, &data), clock.wall());
-        let made = made.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
-        write_new(&self.file, &made, 0o600).map_err(|error| Failed::local(format!("{file}: {error}")))?;
+        let created = ca_rotation::make(&Files::new(disk, &data), clock.wall());
+        let created = created.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
+        write_new(&self.file, &created, 0o600).map_err(|error| Failed::local(format!("{file}: {error}")))?;
         output::print_done(&json!({ "schema": 1, "authority": file }), global)?;
         if !global.quiet {
             note(&format!(
@@ -286,12 +286,12 @@ impl InstallCa {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
         let data = self.directory.find_to_write()?;
         doctor::check(&data)?;
-        let made = std::fs::read_to_string(&self.file);
-        let made = made.map_err(|error| Failed::local(format!("{}: {error}", self.file.display())))?;
+        let created = std::fs::read_to_string(&self.file);
+        let created = created.map_err(|error| Failed::local(format!("{}: {error}", self.file.display())))?;
         let key = if self.keep_key { ca_rotation::Key::Kept } else { ca_rotation::Key::Forgotten };
         let Platform { disk, clock, .. } = Platform::real();
         let kept =
-            ca_rotation::take(&Files::new(disk, &data), &made, key, clock.wall()).map_err(|refusal| {
+            ca_rotation::take(&Files::new(disk, &data), &created, key, clock.wall()).map_err(|refusal| {
                 let failed = failed(&data.display().to_string(), &refusal);
                 if refusal.code == &codes::DATA_DIR_UNUSABLE {
                     failed.not_happened(

@@ -43,8 +43,8 @@ impl Consent {
 
 fn asked(what: &str) -> bool {
     let mut answer = String::new();
-    let asked = write!(std::io::stderr().lock(), "{what}? [y/N] ");
-    asked.is_ok()
+    let prompted = write!(std::io::stderr().lock(), "{what}? [y/N] ");
+    prompted.is_ok()
         && std::io::stdin().lock().read_line(&mut answer).is_ok()
         && matches!(answer.trim(), "y" | "Y" | "yes")
 }

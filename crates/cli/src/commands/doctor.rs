@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::args::Global;
 use crate::commands::config::Directory;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Document, Look, cell, column, id_column};
+use crate::output::{self, Column, Document, FormatOptions, cell, column, id_column};
 
 /// Arguments of `outlast doctor`.
 #[derive(Debug, Args)]
@@ -69,9 +69,9 @@ impl Doctor {
             ended.map_err(|error| failed(error.code(), error.to_string()))?.unwrap_or_default();
         let is_changed = is_salvaged || !findings.is_empty();
         findings.extend(examine(&data));
-        output::print(&text(&findings, &Look::of(global)))?;
-        let doubts = findings.iter().any(|finding| finding.code == Some(&codes::REPLICA_IN_DOUBT));
-        if self.end_doubt && !self.yes && doubts {
+        output::print(&text(&findings, &FormatOptions::of(global)))?;
+        let is_recovering = findings.iter().any(|finding| finding.code == Some(&codes::REPLICA_IN_DOUBT));
+        if self.end_doubt && !self.yes && is_recovering {
             return Err(unconfirmed());
         }
         let damaged = findings.iter().find(|finding| finding.is_damage());
@@ -129,9 +129,9 @@ fn at_work(data: &Path) -> Option<String> {
     is_held.then(|| holder.unwrap_or_else(|| "another process".to_owned()))
 }
 
-fn text(findings: &[Finding], look: &Look) -> String {
+fn text(findings: &[Finding], style: &FormatOptions) -> String {
     let list = Document::list("findings", findings.iter().map(entry).collect());
-    output::format_list(&list.json, &list, COLUMNS, look)
+    output::format_list(&list.json, &list, COLUMNS, style)
 }
 
 fn entry(finding: &Finding) -> Document<Entry> {
@@ -159,8 +159,8 @@ mod tests {
         let place = "/d/log/000001.seg position 77".to_owned();
         let finding = Finding { place, detail: "checksum".to_owned(), code: Some(&codes::LOG_CORRUPT) };
         for form in [Form::Table, Form::Wide, Form::Json, Form::Jsonl, Form::Ids] {
-            let look = Look { form, is_utc: false, now: Some(jiff::Timestamp::UNIX_EPOCH) };
-            assert!(text(std::slice::from_ref(&finding), &look).contains("position 77"));
+            let style = FormatOptions { form, is_utc: false, now: Some(jiff::Timestamp::UNIX_EPOCH) };
+            assert!(text(std::slice::from_ref(&finding), &style).contains("position 77"));
         }
         assert_eq!(entry(&finding).state, "DAMAGED");
     }
@@ -169,7 +169,7 @@ mod tests {
     fn directory_is_in_use_only_while_the_lock_is_held() {
         let data = std::env::temp_dir().join(format!("outlast-doctor-{}", std::process::id()));
         std::fs::create_dir_all(data.join("log")).expect("a directory can be made");
-        assert!(check(&data).is_ok(), "nothing was ever at work");
+        assert!(check(&data).is_ok(), "no server has run here");
         let lock = File::create(data.join("log/lock")).expect("a file can be made");
         std::fs::write(data.join("log/lock"), "process 1\n").expect("it can be written to");
         assert!(check(&data).is_ok(), "there is a process 1, but it is another one");

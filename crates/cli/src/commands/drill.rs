@@ -255,9 +255,9 @@ impl Run {
             self.consent.check_at_terminal("crash nodes of this cluster")?;
         }
         let began = Instant::now();
-        let tell =
+        let report =
             |step: &str| global.hint(&format!("{:>9}  {}", seconds(began.elapsed()), cell::plain(&step)));
-        let result = Box::pin(drill::execute(&plan, &tell, super::stop_requested())).await?;
+        let result = Box::pin(drill::execute(&plan, &report, super::stop_requested())).await?;
         if is_table(global) {
             output::print(&report::text(&result))?;
         }

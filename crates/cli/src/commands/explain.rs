@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::args::{Form, Global};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Document, Look, cell, column};
+use crate::output::{self, Column, Document, FormatOptions, cell, column};
 
 /// Arguments of `outlast explain`.
 #[derive(Debug, Args)]
@@ -36,10 +36,10 @@ const COLUMNS: &[Column<Entry>] = &[
 
 impl Explain {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let look = Look::of(global);
+        let style = FormatOptions::of(global);
         let text = match &self.code {
-            None => list(&look),
-            Some(code) => one(find(code)?, &look),
+            None => list(&style),
+            Some(code) => one(find(code)?, &style),
         };
         output::print(&text)?;
         Ok(Exit::Done)
@@ -53,17 +53,17 @@ fn find(code: &str) -> Result<&'static Code, Failed> {
     })
 }
 
-fn list(look: &Look) -> String {
+fn list(style: &FormatOptions) -> String {
     let list = Document::list("codes", codes::all().map(entry).collect());
-    output::format_list(&list.json, &list, COLUMNS, look)
+    output::format_list(&list.json, &list, COLUMNS, style)
 }
 
-fn one(code: &'static Code, look: &Look) -> String {
+fn one(code: &'static Code, style: &FormatOptions) -> String {
     let mut document = entry(code);
     document.annotate("schema", 1);
-    match look.form {
+    match style.form {
         Form::Table | Form::Wide => code.explain(),
-        Form::Json | Form::Jsonl | Form::Ids => output::format_item(&document, COLUMNS, look),
+        Form::Json | Form::Jsonl | Form::Ids => output::format_item(&document, COLUMNS, style),
     }
 }
 
@@ -86,8 +86,8 @@ mod tests {
         for code in codes::all() {
             assert_eq!(find(code.id).unwrap().id, code.id);
             for form in [Form::Table, Form::Wide, Form::Json, Form::Jsonl, Form::Ids] {
-                let look = Look { form, is_utc: false, now: Some(jiff::Timestamp::UNIX_EPOCH) };
-                assert!(one(code, &look).contains(code.id));
+                let style = FormatOptions { form, is_utc: false, now: Some(jiff::Timestamp::UNIX_EPOCH) };
+                assert!(one(code, &style).contains(code.id));
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::args::{Form, Global, choice};
 use crate::client::Client;
 use crate::commands::node::hint_cached;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Document, Look, cell, column, id_column};
+use crate::output::{self, Column, Document, FormatOptions, cell, column, id_column};
 
 /// Subcommands of `outlast health`.
 #[derive(Debug, Subcommand)]
@@ -147,7 +147,7 @@ async fn show(client: &Client, policy: Policy, global: &Global) -> Result<Exit, 
         // There may be thousands of healthy partitions.
         subjects.retain(|it| depth(it) < PARTITION_DEPTH || !it.findings.is_empty());
     }
-    output::print(&output::format_list(&cluster.json, &subjects, COLUMNS, &Look::of(global)))?;
+    output::print(&output::format_list(&cluster.json, &subjects, COLUMNS, &FormatOptions::of(global)))?;
     hint_cached(cluster.cached_at.as_deref(), global);
     Ok(if cluster.health == api::HealthState::Error { Exit::NotPassed } else { Exit::Done })
 }

@@ -12,7 +12,7 @@ use crate::commands::node::hint_cached;
 use crate::commands::recovery::recover::Recover;
 use crate::commands::recovery::replicas::{Dump, Restart};
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Look, cell, column, wide};
+use crate::output::{self, Column, FormatOptions, cell, column, wide};
 
 /// Subcommands of `outlast partition`.
 #[derive(Debug, Subcommand)]
@@ -101,8 +101,10 @@ impl Resolve {
         let query = api::ResolveQuery { name: self.id, partition: self.partition, not_at: self.stale_leader };
         let list = client.send(api::resolve(&self.name, &query)).await?;
         output::show_list(&list, "partitions", &list.partitions, &COLUMNS[..LOCATION_COLUMNS], global)?;
-        global
-            .hint(&format!("last contact with the catalog: {}", cell::time(&list.as_of, &Look::of(global))));
+        global.hint(&format!(
+            "last contact with the catalog: {}",
+            cell::time(&list.as_of, &FormatOptions::of(global))
+        ));
         Ok(Exit::Done)
     }
 }

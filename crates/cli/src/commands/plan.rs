@@ -5,7 +5,7 @@
 use crate::args::{Form, Global};
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Document, Look, cell, column, wide};
+use crate::output::{self, Column, Document, FormatOptions, cell, column, wide};
 
 /// The number of blocked moves that are listed individually.
 const BLOCKED_MAX: usize = 5;
@@ -53,7 +53,7 @@ fn domains(level: &api::LevelTolerance, filter: fn(&api::DomainLoss) -> bool) ->
 
 pub(crate) async fn run(global: &Global) -> Result<Exit, Failed> {
     let plan = Client::of(global).send(api::show_cluster_plan()).await?;
-    output::print(&text(&plan, &Look::of(global)))?;
+    output::print(&text(&plan, &FormatOptions::of(global)))?;
     super::node::hint_cached(plan.cached_at.as_deref(), global);
     plan.warnings.iter().for_each(|warning| global.hint(&cell::plain(warning)));
     for api::StuckReplica { hub, partition, node, why } in plan.blocked.iter().take(BLOCKED_MAX) {
@@ -67,12 +67,12 @@ pub(crate) async fn run(global: &Global) -> Result<Exit, Failed> {
 }
 
 /// Tables of levels, hubs and any moves. `-o jsonl` and `-o ids` list only the levels.
-fn text(plan: &Document<api::ClusterPlan>, look: &Look) -> String {
-    let mut parts = vec![output::format_list(&plan.json, &plan.items("levels", &plan.levels), LEVELS, look)];
-    if matches!(look.form, Form::Table | Form::Wide) {
-        parts.push(output::format_list(&plan.json, &plan.items("hubs", &plan.hubs), HUBS, look));
+fn text(plan: &Document<api::ClusterPlan>, style: &FormatOptions) -> String {
+    let mut parts = vec![output::format_list(&plan.json, &plan.items("levels", &plan.levels), LEVELS, style)];
+    if matches!(style.form, Form::Table | Form::Wide) {
+        parts.push(output::format_list(&plan.json, &plan.items("hubs", &plan.hubs), HUBS, style));
         if !plan.moves.is_empty() {
-            parts.push(output::format_list(&plan.json, &plan.items("moves", &plan.moves), MOVES, look));
+            parts.push(output::format_list(&plan.json, &plan.items("moves", &plan.moves), MOVES, style));
         }
     }
     parts.join("\n")
@@ -99,7 +99,7 @@ mod tests {
             "hubs": [{ "replicas": 1, "losses": 1 }, { "hub": "h", "survive": "zone", "replicas": 3, "losses": 2 }],
             "moves": [{ "partition": 0, "nodes": [1, 2], "why": "missing" }],
         });
-        let look = |form| Look { form, is_utc: true, now: Some(jiff::Timestamp::UNIX_EPOCH) };
+        let style = |form| FormatOptions { form, is_utc: true, now: Some(jiff::Timestamp::UNIX_EPOCH) };
         let plan = Document { value: serde_json::from_value(json.clone()).unwrap(), json };
         let expected = "LEVEL  SINGLE FAILURES   DOUBLE FAILURES   QUORUM DEPENDS ON  NO REPLACEMENT FOR\n\
                         node   2 of 3 tolerated  0 of 3 tolerated  a                  a\n\n\
@@ -108,7 +108,7 @@ mod tests {
                         h          zone     3         2 node failures\n\n\
                         HUB        PARTITION  TO NODES  REASON\n\
                         (catalog)  0          1, 2      missing\n";
-        assert_eq!(text(&plan, &look(Form::Table)), expected);
-        assert_eq!(serde_json::from_str::<Value>(&text(&plan, &look(Form::Json))).unwrap(), plan.json);
+        assert_eq!(text(&plan, &style(Form::Table)), expected);
+        assert_eq!(serde_json::from_str::<Value>(&text(&plan, &style(Form::Json))).unwrap(), plan.json);
     }
 }

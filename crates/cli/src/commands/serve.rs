@@ -10,7 +10,7 @@ use clap::Args;
 use node::Platform;
 use peers::identity::bootstrap::FIRST;
 use peers::identity::files::{Files, NodeRecord};
-use peers::identity::joining::{self, Wanted};
+use peers::identity::joining::{self, JoinProperties};
 use peers::identity::rejoin::check_standalone;
 use peers::identity::tokens::JoinToken;
 use peers::net::Connector;
@@ -60,7 +60,7 @@ struct Location {
 }
 
 impl Location {
-    fn told(&self, loader: Loader) -> Loader {
+    fn apply_to(&self, loader: Loader) -> Loader {
         let flags = [
             ("--fault-domain", "location.fault_domain", &self.fault_domain),
             ("--upgrade-domain", "location.upgrade_domain", &self.upgrade_domain),
@@ -93,7 +93,7 @@ struct Join {
 impl Serve {
     pub(crate) fn run(self, global: &Global, run_node: RunNode) -> Result<Exit, Failed> {
         let loader = config::loader(Profile::Serve, self.config.as_deref())?;
-        let loader = self.location.told(with_data(loader, self.data.as_ref()));
+        let loader = self.location.apply_to(with_data(loader, self.data.as_ref()));
         let loaded = config::load(loader)?;
         if self.join.join.is_none() && !self.standalone {
             let data = &loaded.config.node.data_dir;
@@ -105,7 +105,7 @@ impl Serve {
                 Exit::Done => {}
                 other => return Ok(other),
             }
-        } else if is_witness_in_vain(&loaded.config)? && !global.quiet {
+        } else if is_witness_setting_ignored(&loaded.config)? && !global.quiet {
             note("ignoring --witness (node.witness): the first node of a cluster always stores state");
         }
         run_node(loaded, global)
@@ -113,7 +113,7 @@ impl Serve {
 }
 
 /// Whether a first or standalone node, which cannot be a witness, is configured as one.
-fn is_witness_in_vain(config: &Config) -> Result<bool, Failed> {
+fn is_witness_setting_ignored(config: &Config) -> Result<bool, Failed> {
     if !config.node.witness {
         return Ok(false);
     }
@@ -133,12 +133,12 @@ fn with_data(loader: Loader, data: Option<&PathBuf>) -> Loader {
 impl Join {
     async fn run(self, config: &Config, is_quiet: bool) -> Result<Exit, Failed> {
         let data = config.node.data_dir.display().to_string();
-        let told = |refusal| failed(&data, &refusal).not_happened("nothing was started");
-        let token = JoinToken::parse(self.join.as_deref().unwrap_or_default()).map_err(told)?;
+        let to_failure = |refusal| failed(&data, &refusal).not_happened("nothing was started");
+        let token = JoinToken::parse(self.join.as_deref().unwrap_or_default()).map_err(to_failure)?;
         let Platform { disk, clock, entropy: _, calm: _ } = Platform::real();
         let files = Files::new(Arc::clone(&disk), &config.node.data_dir);
-        let is_new = files.read().map_err(told)?.is_none();
-        let wanted = Wanted {
+        let is_new = files.read().map_err(to_failure)?.is_none();
+        let wanted = JoinProperties {
             name: self.name.unwrap_or_default(),
             address: config.peers.address(self.address.as_deref()),
             fault_domain: config.location.fault_domain.clone(),
@@ -154,7 +154,7 @@ impl Join {
             Some(address) => joined.and_then(|kept| joining::move_to(&files, &token, kept, &address)),
             None => joined,
         };
-        let NodeRecord { cluster, node, name, address, .. } = kept.map_err(told)?;
+        let NodeRecord { cluster, node, name, address, .. } = kept.map_err(to_failure)?;
         if is_new {
             // The first start may fail, and the next may have no flags.
             node::cluster::location::store(&*disk, config);

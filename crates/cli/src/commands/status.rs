@@ -9,7 +9,7 @@ use crate::args::{Form, Global};
 use crate::client::Client;
 use crate::endpoints::marked;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Document, Look, cell};
+use crate::output::{self, Document, FormatOptions, cell};
 
 /// Arguments of `outlast status`.
 #[derive(Debug, Args)]
@@ -18,24 +18,24 @@ pub(crate) struct Status {}
 impl Status {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let status = Client::of(global).send(api::status()).await?;
-        output::print(&text(&status, &Look::of(global)))?;
+        output::print(&text(&status, &FormatOptions::of(global)))?;
         Ok(if status.ready { Exit::Done } else { Exit::Unavailable })
     }
 }
 
-fn text(status: &Document<api::NodeStatus>, look: &Look) -> String {
-    let list = output::format_list(&status.json, &status.items("hubs", &status.hubs), hub::COLUMNS, look);
-    match look.form {
-        Form::Table | Form::Wide => format!("{}\n{list}", head(status, look)),
+fn text(status: &Document<api::NodeStatus>, style: &FormatOptions) -> String {
+    let list = output::format_list(&status.json, &status.items("hubs", &status.hubs), hub::COLUMNS, style);
+    match style.form {
+        Form::Table | Form::Wide => format!("{}\n{list}", head(status, style)),
         Form::Jsonl => format!("{}\n", status.json),
         Form::Json | Form::Ids => list,
     }
 }
 
-fn head(status: &api::NodeStatus, look: &Look) -> String {
+fn head(status: &api::NodeStatus, style: &FormatOptions) -> String {
     let api::NodeStatus { version, node, data_dir, .. } = status;
     let ready = if status.ready { "ready" } else { "NOT READY" };
-    let started = cell::time(&status.started_at, look);
+    let started = cell::time(&status.started_at, style);
     let addresses = |all: &[String]| cell::list(all.iter().map(|it| marked(it, status.guarded.contains(it))));
     let mut lines = vec![
         format!("outlast {version} · node {node} · {ready} · started {started} · data in {data_dir}"),
@@ -72,9 +72,10 @@ mod tests {
                        "instances": { "running": 2, "completed": 5 } }],
         });
         let status = Document { value: serde_json::from_value(status.clone()).unwrap(), json: status };
-        let look = Look { form: Form::Table, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() };
+        let style =
+            FormatOptions { form: Form::Table, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() };
         assert_eq!(
-            text(&status, &look),
+            text(&status, &style),
             "outlast 0.1.0 · node n1 · ready · started 60s · data in /d\ngrpc 127.0.0.1:4001, 127.0.0.1:8080 (TLS) · http \
              127.0.0.1:4002\nwarning OL-1021: open to others · next: close it\n\
              degraded by OL-5031 · unavailable: changes · still working: orchestrations\n\n\
@@ -83,7 +84,7 @@ mod tests {
              default  active  8           conservative  -        2        -          5          -       \
              -\n"
         );
-        assert_eq!(text(&status, &Look { form: Form::Jsonl, ..look }).lines().count(), 1);
-        assert_eq!(text(&status, &Look { form: Form::Ids, ..look }), "default\n");
+        assert_eq!(text(&status, &FormatOptions { form: Form::Jsonl, ..style }).lines().count(), 1);
+        assert_eq!(text(&status, &FormatOptions { form: Form::Ids, ..style }), "default\n");
     }
 }

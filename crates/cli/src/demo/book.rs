@@ -18,7 +18,7 @@ pub(super) struct Book(watch::Sender<Page>);
 #[derive(Debug, Default)]
 pub(super) struct Page {
     /// Orders that were acknowledged and have not ended.
-    pub(super) under_way: BTreeSet<u32>,
+    pub(super) in_flight: BTreeSet<u32>,
     pub(super) accepted: usize,
     /// Orders that were seen to end.
     pub(super) ended: Vec<u32>,
@@ -55,11 +55,11 @@ impl Page {
 
     /// Records a response. A request sent before a fault counts from the fault on, and does not end the
     /// outage: its response may already have been in flight.
-    fn answered(&mut self, asked: Instant, now: Instant) {
+    fn answered(&mut self, sent_at: Instant, now: Instant) {
         let mut until = now;
         for outage in self.outages.iter_mut().rev() {
-            outage.longest = outage.longest.max(until.saturating_duration_since(asked.max(outage.began)));
-            outage.is_over |= asked > outage.began;
+            outage.longest = outage.longest.max(until.saturating_duration_since(sent_at.max(outage.began)));
+            outage.is_over |= sent_at > outage.began;
             // Time before this fault belongs to the previous one.
             until = until.min(outage.began);
         }
@@ -76,14 +76,14 @@ impl Book {
     }
 
     /// Waits until the condition holds.
-    pub(super) async fn until(&self, is_so: impl FnMut(&Page) -> bool) {
+    pub(super) async fn until(&self, predicate: impl FnMut(&Page) -> bool) {
         // Cannot fail, because `self` owns the sender.
-        drop(self.0.subscribe().wait_for(is_so).await);
+        drop(self.0.subscribe().wait_for(predicate).await);
     }
 
-    pub(super) fn answered(&self, asked: Instant) {
+    pub(super) fn answered(&self, sent_at: Instant) {
         self.0.send_if_modified(|page| {
-            page.answered(asked, Instant::now());
+            page.answered(sent_at, Instant::now());
             // Responses are frequent, and no waiter needs to be woken for one.
             false
         });

@@ -16,7 +16,7 @@ use crate::failed::{Exit, Failed};
 /// How long a server may take to publish its addresses on a busy machine.
 const START_MAX: Duration = Duration::from_secs(60);
 /// Polling interval for `endpoints.json`.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The parameters for every start of a server.
 #[derive(Debug, Clone)]
@@ -46,14 +46,15 @@ impl Launch {
         let mut process = self.spawn()?;
         let begun = Instant::now();
         while begun.elapsed() < START_MAX {
-            let said = Endpoints::read(&self.data()).filter(|said| Some(said.pid) == process.id());
-            if let Some(endpoints) = said {
+            let published =
+                Endpoints::read(&self.data()).filter(|published| Some(published.pid) == process.id());
+            if let Some(endpoints) = published {
                 return Ok(Child { process, endpoints });
             }
             if let Ok(Some(status)) = process.try_wait() {
                 return Err(failed(&self.dir, &format!("exited with {status} during startup")));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(failed(&self.dir, &format!("did not start within {START_MAX:?}")))
     }

@@ -37,7 +37,7 @@ const PARTITIONS: u32 = 6;
 const TOKEN_VALID: Duration = Duration::from_secs(24 * 3600);
 /// Timeout for all nodes to appear in the catalog.
 const JOINED_MAX: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
@@ -53,7 +53,7 @@ pub(super) enum State {
 
 /// Credentials of the demo's own clients and workers.
 #[derive(Debug, Clone)]
-pub(super) struct Proofs {
+pub(super) struct DemoCredentials {
     /// The cluster's CA certificate.
     pub(super) authority: PathBuf,
     /// The operator's token.
@@ -100,7 +100,7 @@ impl Cluster {
     /// Starts the first node. A single node has no CA and requires no authentication.
     ///
     /// Credentials are created before the other nodes join, so that none rejects a token as unknown.
-    pub(super) async fn start_first(&mut self, dir: &Path) -> Result<Option<Proofs>, Failed> {
+    pub(super) async fn start_first(&mut self, dir: &Path) -> Result<Option<DemoCredentials>, Failed> {
         if self.places.len() == 1 {
             self.launches[0].arguments.push("--standalone".to_owned());
             return self.begin(vec![0]).await.map(|()| None);
@@ -115,7 +115,7 @@ impl Cluster {
             .map_err(|error| Failed::local(format!("cannot read {}: {error}", authority.display())))?;
         let shop = Access::token(&shop).and_then(|access| access.ca_certificate(&pem));
         let shop = shop.map_err(|error| Failed::local(format!("invalid demo credentials: {error}")))?;
-        Ok(Some(Proofs { authority, operator, shop }))
+        Ok(Some(DemoCredentials { authority, operator, shop }))
     }
 
     /// Starts the others, and gives all of them a hub that survives the loss of a region.
@@ -136,12 +136,13 @@ impl Cluster {
     fn found(&mut self, dir: &Path) -> Result<PathBuf, Failed> {
         let Platform { disk, clock, entropy, calm: _ } = Platform::real();
         let files = Files::new(disk, &self.launches[0].data());
-        let told = |refusal: Refusal| failed("the demo's cluster", &refusal);
+        let to_failure = |refusal: Refusal| failed("the demo's cluster", &refusal);
         let address = |place: &Place| format!("{}:{PEERS}", place.name);
         let first = &self.places[0];
-        bootstrap::found(&files, &first.name, &address(first), clock.wall(), &*entropy).map_err(told)?;
+        bootstrap::found(&files, &first.name, &address(first), clock.wall(), &*entropy)
+            .map_err(to_failure)?;
         for (launch, place) in self.launches.iter_mut().zip(&self.places).skip(1) {
-            let token = tokens::make(&files, TOKEN_VALID, clock.wall(), &*entropy).map_err(told)?;
+            let token = tokens::make(&files, TOKEN_VALID, clock.wall(), &*entropy).map_err(to_failure)?;
             launch.arguments.extend([
                 format!("--join={}", token.encode()),
                 format!("--name={}", place.name),
@@ -149,7 +150,8 @@ impl Cluster {
             ]);
         }
         // All client addresses are on this host.
-        let made = clients::certificate(&files, &["127.0.0.1".to_owned()], clock.wall()).map_err(told)?;
+        let created =
+            clients::certificate(&files, &["127.0.0.1".to_owned()], clock.wall()).map_err(to_failure)?;
         // Only this user can enter the directory.
         let put = |name: &str, text: &str| {
             let path = dir.join(name);
@@ -157,7 +159,7 @@ impl Cluster {
                 .map_err(|error| Failed::local(format!("cannot write {}: {error}", path.display())))?;
             Ok::<PathBuf, Failed>(path)
         };
-        let (certificate, key) = (put("server.pem", &made.certificate)?, put("server.key", &made.key)?);
+        let (certificate, key) = (put("server.pem", &created.certificate)?, put("server.key", &created.key)?);
         for launch in &mut self.launches {
             launch.settings.extend([
                 ("OUTLAST_TLS__CERTIFICATE", certificate.display().to_string()),
@@ -166,14 +168,14 @@ impl Cluster {
                 ("OUTLAST_HTTP__LISTEN_TLS", "127.0.0.1:0".to_owned()),
             ]);
         }
-        put("ca.pem", &made.ca)
+        put("ca.pem", &created.ca)
     }
 
     async fn create_hub(&self, client: &Client) -> Result<(), Failed> {
         let count = self.places.len();
         let all_known = async {
             while client.send(api::list_nodes()).await?.nodes.len() < count {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Ok(())
         };
@@ -251,7 +253,7 @@ impl Cluster {
     }
 
     /// Heals the network and restarts killed nodes. Returns the nodes that were affected.
-    pub(super) async fn bring_back(&mut self) -> Result<Vec<usize>, Failed> {
+    pub(super) async fn heal_all(&mut self) -> Result<Vec<usize>, Failed> {
         let gone = self.which(|state| state != State::Up);
         // One by one: links between two of them may have been cut, too.
         gone.iter().for_each(|node| self.net.isolate(&[*node], false));
@@ -261,9 +263,9 @@ impl Cluster {
     }
 
     /// The nodes whose state matches.
-    pub(super) fn which(&self, is_so: impl Fn(State) -> bool) -> Vec<usize> {
+    pub(super) fn which(&self, predicate: impl Fn(State) -> bool) -> Vec<usize> {
         let states = self.states.borrow();
-        (0..states.len()).filter(|node| is_so(states[*node])).collect()
+        (0..states.len()).filter(|node| predicate(states[*node])).collect()
     }
 
     /// Subscribes to the states of all nodes.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use outlast_sdk::{Client, Error, Instance, Step};
 
 use super::book::Book;
-use super::doors::Doors;
+use super::doors::ClientEndpoints;
 use crate::shop::order::{self, Order};
 use crate::shop::verify::Outcome;
 
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How long the warehouse takes.
 const PACKING: Duration = Duration::from_millis(250);
 /// Number of nonexistent instances, spread over the partitions, that are read to probe availability.
-const QUESTIONS: u32 = 16;
+const PROBE_INSTANCES: u32 = 16;
 
 /// The clients and deadline that all customers share.
 #[derive(Debug)]
@@ -44,10 +44,10 @@ pub(super) struct Customer {
 }
 
 impl Market {
-    pub(super) fn new(doors: &Doors, book: &Arc<Book>) -> Result<Arc<Self>, Error> {
-        let clients = doors.regions.iter().map(|address| {
+    pub(super) fn new(proxies: &ClientEndpoints, book: &Arc<Book>) -> Result<Arc<Self>, Error> {
+        let clients = proxies.regions.iter().map(|address| {
             let client = Client::new(address)?.deadline(CALL_MAX);
-            Ok(doors.access().into_iter().fold(client, Client::access))
+            Ok(proxies.access().into_iter().fold(client, Client::access))
         });
         let clients = clients.collect::<Result<_, Error>>()?;
         Ok(Arc::new(Self { clients, book: Arc::clone(book), closed: OnceLock::new() }))
@@ -75,7 +75,7 @@ impl Customer {
             Ok(()) => {
                 book.write(|page| {
                     page.accepted += 1;
-                    page.under_way.insert(order.number);
+                    page.in_flight.insert(order.number);
                 });
                 match self.receive(order).await {
                     Ok((instance, history)) => Outcome::Ended(Box::new(instance), history),
@@ -84,7 +84,7 @@ impl Customer {
             }
         };
         book.write(|page| {
-            page.under_way.remove(&order.number);
+            page.in_flight.remove(&order.number);
             if let Outcome::Ended(..) = outcome {
                 page.finished(Instant::now());
                 page.ended.push(order.number);
@@ -94,7 +94,7 @@ impl Customer {
     }
 
     /// Reads a finished order again, to check that no later fault lost it or rolled it back.
-    pub(super) async fn look_again(&self, order: &Order) {
+    pub(super) async fn recheck(&self, order: &Order) {
         let found = self.insist(|client| async move { client.get(&order.id()).await }).await;
         self.market.book.write(|page| page.findings.add_again(order, found));
     }
@@ -145,10 +145,10 @@ impl Customer {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let answer = self.insist(call).await;
         if !answer.as_ref().is_err_and(Error::is_outcome_unknown) {
-            self.market.book.answered(asked);
+            self.market.book.answered(sent_at);
         }
         answer
     }
@@ -178,7 +178,7 @@ impl Customer {
 
     /// Probes continuously, so that an outage is measured even when no order is waiting.
     pub(super) async fn keep_asking(&self) {
-        for number in (0..QUESTIONS).cycle() {
+        for number in (0..PROBE_INSTANCES).cycle() {
             let ask = |client: Client| async move { client.get(&format!("nobody-{number}")).await };
             // A "not found" response also proves availability.
             drop(self.ask(ask).await);

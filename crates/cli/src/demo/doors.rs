@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use outlast_sdk::Access;
 use tokio::net::TcpListener;
 
-use super::cluster::{Cluster, GRPC, GRPC_GUARDED, HTTP, HTTP_GUARDED, Proofs};
+use super::cluster::{Cluster, DemoCredentials, GRPC, GRPC_GUARDED, HTTP, HTTP_GUARDED};
 use crate::client::Client;
 use crate::failed::Failed;
 
@@ -26,7 +26,7 @@ pub(super) enum Ports {
 
 /// The client addresses, and the credentials for the guarded ones.
 #[derive(Debug, Clone)]
-pub(super) struct Doors {
+pub(super) struct ClientEndpoints {
     /// For all workers and clients.
     pub(super) grpc: Vec<SocketAddr>,
     /// For commands and browsers.
@@ -35,51 +35,51 @@ pub(super) struct Doors {
     pub(super) regions: Vec<String>,
     /// For the demo's operator.
     operator: String,
-    proofs: Option<Proofs>,
+    proofs: Option<DemoCredentials>,
 }
 
-impl Doors {
+impl ClientEndpoints {
     /// Binds the addresses and starts forwarding.
     pub(super) async fn open(
         cluster: &Cluster,
         ports: Ports,
-        proofs: Option<Proofs>,
+        credentials: Option<DemoCredentials>,
     ) -> Result<Self, Failed> {
         let all: Vec<usize> = (0..cluster.places.len()).collect();
-        let door = async |wanted: u16, port: u16, nodes: Vec<usize>| {
+        let open_port = async |wanted: u16, port: u16, nodes: Vec<usize>| {
             let listener = listen(wanted, ports).await?;
             let address = listener.local_addr().map_err(|error| broken(&error))?;
-            cluster.net.door(listener, port, nodes);
+            cluster.net.load_balance(listener, port, nodes);
             Ok::<SocketAddr, Failed>(address)
         };
-        let mut grpc = vec![door(GRPC, GRPC, all.clone()).await?];
+        let mut grpc = vec![open_port(GRPC, GRPC, all.clone()).await?];
         if ports == Ports::Usual {
-            grpc.push(door(EMULATOR, GRPC, all.clone()).await?);
+            grpc.push(open_port(EMULATOR, GRPC, all.clone()).await?);
         }
-        let http = door(HTTP, HTTP, all.clone()).await?;
+        let http = open_port(HTTP, HTTP, all.clone()).await?;
         let (scheme, own_grpc, own_http) =
-            if proofs.is_some() { ("https", GRPC_GUARDED, HTTP_GUARDED) } else { ("http", GRPC, HTTP) };
-        let operator = format!("{scheme}://{}", door(0, own_http, all.clone()).await?);
+            if credentials.is_some() { ("https", GRPC_GUARDED, HTTP_GUARDED) } else { ("http", GRPC, HTTP) };
+        let operator = format!("{scheme}://{}", open_port(0, own_http, all.clone()).await?);
         let mut regions = Vec::new();
         for region in 0..=cluster.places.last().map_or(0, |place| place.region) {
             let nodes = all.iter().copied().filter(|node| cluster.places[*node].region == region).collect();
-            regions.push(format!("{scheme}://{}", door(0, own_grpc, nodes).await?));
+            regions.push(format!("{scheme}://{}", open_port(0, own_grpc, nodes).await?));
         }
-        Ok(Self { grpc, http, regions, operator, proofs })
+        Ok(Self { grpc, http, regions, operator, proofs: credentials })
     }
 
     /// A new operator client each time, because the previous connection may lead to a dead node.
     pub(super) fn api(&self) -> Client {
         let client = Client::at(self.operator.clone());
         match &self.proofs {
-            Some(proofs) => client.with_credentials(&proofs.authority, &proofs.operator),
+            Some(credentials) => client.with_credentials(&credentials.authority, &credentials.operator),
             None => client,
         }
     }
 
     /// Credentials for workers and clients, if the nodes require any.
     pub(super) fn access(&self) -> Option<&Access> {
-        self.proofs.as_ref().map(|proofs| &proofs.shop)
+        self.proofs.as_ref().map(|credentials| &credentials.shop)
     }
 }
 

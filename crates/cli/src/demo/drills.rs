@@ -25,30 +25,32 @@ impl Scene {
                 ("destroyed hub restored", "a second task hub is destroyed, and restored from its backup")
             }
             _ if self.cluster.places.len() == 1 => {
-                self.story.tell("a single node has no quorum to lose; try --nodes 3");
+                self.story.report("a single node has no quorum to lose; try --nodes 3");
                 return Ok(());
             }
             _ => ("lost quorum recovered", "a second task hub loses its quorum, and is recovered"),
         };
-        self.bring_back().await?;
-        self.story.tell(&format!("{opening}: outlast drill run {kind}"));
+        self.heal_all().await?;
+        self.story.report(&format!("{opening}: outlast drill run {kind}"));
         let options = Options {
             backup_to: Some(dir.join("backup").display().to_string()),
             marks: Marks { rpo: RPO, ..Marks::of(kind) },
-            ..Options::new(kind, Cluster::at(format!("http://{}", self.doors.http)), SETTLE)
+            ..Options::new(kind, Cluster::at(format!("http://{}", self.endpoints.http)), SETTLE)
         };
-        let tell = |step: &str| self.story.tell(&format!("  {step}"));
+        let on_progress = |step: &str| self.story.report(&format!("  {step}"));
         let outcome = Box::pin(async {
-            drill::execute(&Plan::new(options).await?, &tell, std::future::pending()).await
+            drill::execute(&Plan::new(options).await?, &on_progress, std::future::pending()).await
         })
         .await;
         match &outcome {
             Ok(DrillReport { verdict: api::DrillVerdict::Pass, lost, acknowledged, .. }) => {
                 let lost = lost.unwrap_or(0);
-                tell(&format!("{name}; {lost} of its {acknowledged} writes were too recent to survive"));
+                on_progress(&format!(
+                    "{name}; {lost} of its {acknowledged} writes were too recent to survive"
+                ));
             }
-            Ok(report) => drill::report::text(report).lines().for_each(tell),
-            Err(failed) => tell(&format!("the drill could not run: {}", failed.happened())),
+            Ok(report) => drill::report::text(report).lines().for_each(on_progress),
+            Err(failed) => on_progress(&format!("the drill could not run: {}", failed.happened())),
         }
         self.drilled.push((name, outcome.ok()));
         Ok(())

@@ -82,9 +82,9 @@ pub(super) fn choose(
 /// Whether the layout tolerates the loss of all other nodes: failures must be within one region.
 pub(super) fn is_survived(places: &[Place], left: &[usize]) -> bool {
     let gone = (0..places.len()).filter(|node| !left.contains(node));
-    let mut hurt: Vec<usize> = gone.map(|node| places[node].region).collect();
-    hurt.dedup();
-    hurt.len() <= 1
+    let mut affected: Vec<usize> = gone.map(|node| places[node].region).collect();
+    affected.dedup();
+    affected.len() <= 1
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ mod tests {
         let places = places(9);
         let leads = [0, 1, 1, 0, 0, 3, 0, 0, 1];
         let all: Vec<usize> = (0..9).collect();
-        let hit = |fault, up: &[usize]| choose(fault, &places, up, &leads, None).expect("somebody is up");
+        let hit = |fault, up: &[usize]| choose(fault, &places, up, &leads, None).expect("a node is up");
         assert_eq!(hit(Fault::Node, &all).what, "north-3 killed");
         assert_eq!(hit(Fault::Domain, &all).what, "fault domain /north/3 lost");
         assert_eq!(hit(Fault::Cut, &all).what, "fault domain /north/3 cut off");

@@ -35,21 +35,22 @@ const MORE_HELP: &[&str] = &[
     "●   up    ◌ starting    ⊘ isolated    ✗ killed",
 ];
 
-pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Verdict, Failed> {
+pub(super) async fn play(plan: Plan, dir: &Path, event_log: Arc<Story>) -> Result<Verdict, Failed> {
     let terminal = Terminal::single_keys();
-    let mut scene = Scene::set(dir, plan.nodes, Ports::Usual, Arc::clone(&story)).await?;
+    let mut scene = Scene::set(dir, plan.nodes, Ports::Usual, Arc::clone(&event_log)).await?;
     let stop = watch::Sender::new(false);
     let screen = Screen::of(&scene, dir);
-    let drawing = match story.reader() {
+    let drawing = match event_log.reader() {
         Reader::Screen => Some(tokio::spawn(screen.keep_drawing(stop.subscribe()))),
         Reader::Lines | Reader::Nobody => {
-            story.tell(&format!("SDKs: {:?}, API: http://{}", scene.doors.grpc, scene.doors.http));
-            story.tell(&format!("explorer: http://{}/ui/", scene.doors.http));
+            event_log
+                .report(&format!("SDKs: {:?}, API: http://{}", scene.endpoints.grpc, scene.endpoints.http));
+            event_log.report(&format!("explorer: http://{}/ui/", scene.endpoints.http));
             None
         }
     };
-    let played = listen(&mut scene, dir).await;
-    let verdict = match played {
+    let result = listen(&mut scene, dir).await;
+    let verdict = match result {
         Ok(()) => scene.end(&[], dir).await,
         Err(failed) => Err(failed),
     };
@@ -63,17 +64,17 @@ pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Ve
 }
 
 async fn listen(scene: &mut Scene, dir: &Path) -> Result<(), Failed> {
-    scene.story.tell("starting");
+    scene.story.report("starting");
     let mut keys = pressed_keys();
     scene.begin(Pace { rate: RATE, at_least: 0 }).await?;
     while let Some(key) = keys.recv().await {
-        match wish(key) {
-            Some(Wish::Strike(fault)) => drop(scene.strike(fault).await?),
-            Some(Wish::HandOver) => scene.hand_over().await,
-            Some(Wish::BringBack) => scene.bring_back().await?,
-            Some(Wish::Drill(kind)) => Box::pin(scene.drill(kind, dir)).await?,
-            Some(Wish::Verdict) => break,
-            Some(Wish::Help) => MORE_HELP.iter().for_each(|line| scene.story.explain(line)),
+        match key_action(key) {
+            Some(KeyAction::Strike(fault)) => drop(scene.strike(fault).await?),
+            Some(KeyAction::HandOver) => scene.hand_over().await,
+            Some(KeyAction::Heal) => scene.heal_all().await?,
+            Some(KeyAction::Drill(kind)) => Box::pin(scene.drill(kind, dir)).await?,
+            Some(KeyAction::Verdict) => break,
+            Some(KeyAction::Help) => MORE_HELP.iter().for_each(|line| scene.story.explain(line)),
             None => {}
         }
     }
@@ -82,27 +83,27 @@ async fn listen(scene: &mut Scene, dir: &Path) -> Result<(), Failed> {
 
 /// The action bound to a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wish {
+enum KeyAction {
     Strike(Fault),
     HandOver,
-    BringBack,
+    Heal,
     Drill(DrillKind),
     Verdict,
     Help,
 }
 
-fn wish(key: char) -> Option<Wish> {
+fn key_action(key: char) -> Option<KeyAction> {
     match key {
-        'k' => Some(Wish::Strike(Fault::Node)),
-        'f' => Some(Wish::Strike(Fault::Domain)),
-        'r' => Some(Wish::Strike(Fault::Region)),
-        'c' => Some(Wish::Strike(Fault::Cut)),
-        'h' => Some(Wish::HandOver),
-        'b' => Some(Wish::BringBack),
-        'd' => Some(Wish::Drill(DrillKind::Restore)),
-        'u' => Some(Wish::Drill(DrillKind::QuorumLoss)),
-        'q' => Some(Wish::Verdict),
-        '?' => Some(Wish::Help),
+        'k' => Some(KeyAction::Strike(Fault::Node)),
+        'f' => Some(KeyAction::Strike(Fault::Domain)),
+        'r' => Some(KeyAction::Strike(Fault::Region)),
+        'c' => Some(KeyAction::Strike(Fault::Cut)),
+        'h' => Some(KeyAction::HandOver),
+        'b' => Some(KeyAction::Heal),
+        'd' => Some(KeyAction::Drill(DrillKind::Restore)),
+        'u' => Some(KeyAction::Drill(DrillKind::QuorumLoss)),
+        'q' => Some(KeyAction::Verdict),
+        '?' => Some(KeyAction::Help),
         _ => None,
     }
 }
@@ -118,23 +119,23 @@ mod tests {
             .flat_map(|line| line.trim().split("   "))
             .map(|offer| offer.split_once(' ').unwrap())
             .collect();
-        let wishes: Vec<_> =
-            offered.iter().map(|(key, what)| (*what, wish(key.parse().unwrap()).unwrap())).collect();
+        let actions: Vec<_> =
+            offered.iter().map(|(key, what)| (*what, key_action(key.parse().unwrap()).unwrap())).collect();
         assert_eq!(
-            wishes,
+            actions,
             [
-                ("kill a node", Wish::Strike(Fault::Node)),
-                ("a fault domain", Wish::Strike(Fault::Domain)),
-                ("a region", Wish::Strike(Fault::Region)),
-                ("isolate", Wish::Strike(Fault::Cut)),
-                ("hand over", Wish::HandOver),
-                ("restore", Wish::BringBack),
-                ("destroy a hub", Wish::Drill(DrillKind::Restore)),
-                ("lose a quorum", Wish::Drill(DrillKind::QuorumLoss)),
-                ("verdict", Wish::Verdict),
-                ("help", Wish::Help),
+                ("kill a node", KeyAction::Strike(Fault::Node)),
+                ("a fault domain", KeyAction::Strike(Fault::Domain)),
+                ("a region", KeyAction::Strike(Fault::Region)),
+                ("isolate", KeyAction::Strike(Fault::Cut)),
+                ("hand over", KeyAction::HandOver),
+                ("restore", KeyAction::Heal),
+                ("destroy a hub", KeyAction::Drill(DrillKind::Restore)),
+                ("lose a quorum", KeyAction::Drill(DrillKind::QuorumLoss)),
+                ("verdict", KeyAction::Verdict),
+                ("help", KeyAction::Help),
             ]
         );
-        assert_eq!((0..=u8::MAX).map(char::from).filter_map(wish).count(), wishes.len());
+        assert_eq!((0..=u8::MAX).map(char::from).filter_map(key_action).count(), actions.len());
     }
 }

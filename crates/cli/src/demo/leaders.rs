@@ -9,12 +9,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::cluster::HUB;
-use super::doors::Doors;
+use super::doors::ClientEndpoints;
 use super::places::Place;
 use super::story::Story;
 use crate::failed::Failed;
 
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// An answer that takes longer is out of date.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
@@ -26,7 +26,7 @@ const AGAIN: Duration = Duration::from_millis(250);
 
 /// The latest poll results. Fields are empty until the first response.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct PollResults {
     /// Number of partitions that each node leads.
     pub(super) leads: Vec<usize>,
     /// Total lag of each node's replicas, in log entries.
@@ -35,24 +35,24 @@ pub(super) struct Said {
     pub(super) owner: Option<(String, u64)>,
 }
 
-pub(super) type Leaders = watch::Receiver<Said>;
+pub(super) type Leaders = watch::Receiver<PollResults>;
 
 /// Polls until all receivers are dropped.
-pub(super) fn follow(doors: Doors, places: Vec<Place>) -> Leaders {
-    let (told, leaders) = watch::channel(Said::default());
+pub(super) fn follow(proxies: ClientEndpoints, places: Vec<Place>) -> Leaders {
+    let (sender, leaders) = watch::channel(PollResults::default());
     tokio::spawn(async move {
-        while !told.is_closed() {
-            let client = doors.api();
+        while !sender.is_closed() {
+            let client = proxies.api();
             if let Ok(Ok(list)) = timeout(ANSWER_MAX, client.send(api::list_partitions(HUB))).await {
-                told.send_modify(|said| {
-                    said.leads = count(&list.partitions, &places);
-                    said.lags = lags(&list.partitions, &places);
+                sender.send_modify(|state| {
+                    state.leads = count(&list.partitions, &places);
+                    state.lags = lags(&list.partitions, &places);
                 });
             }
             if let Ok(Ok(lease)) = timeout(ANSWER_MAX, client.send(api::show_lease(HUB))).await {
-                told.send_modify(|said| said.owner = Some((lease.owner.clone(), lease.epoch)));
+                sender.send_modify(|state| state.owner = Some((lease.owner.clone(), lease.epoch)));
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(REFRESH_INTERVAL).await;
         }
     });
     leaders
@@ -77,9 +77,9 @@ fn lags(partitions: &[api::Partition], places: &[Place]) -> Vec<u64> {
 ///
 /// A new cluster does not: its catalog starts on the first node and grows by two voters at a time, and a hub
 /// is first placed on the nodes that joined first.
-pub(super) async fn until_spread(doors: &Doors) -> bool {
+pub(super) async fn until_spread(proxies: &ClientEndpoints) -> bool {
     let spread = async {
-        while !doors.api().send(api::show_cluster_plan()).await.is_ok_and(|plan| survives_any_loss(&plan)) {
+        while !proxies.api().send(api::show_cluster_plan()).await.is_ok_and(|plan| survives_any_loss(&plan)) {
             tokio::time::sleep(AGAIN).await;
         }
     };
@@ -92,37 +92,40 @@ fn survives_any_loss(plan: &api::ClusterPlan) -> bool {
 }
 
 /// Hands the hub over to a region and returns a summary of the receipt.
-pub(super) async fn hand_over(doors: &Doors, to: &str) -> Result<String, Failed> {
+pub(super) async fn hand_over(proxies: &ClientEndpoints, to: &str) -> Result<String, Failed> {
     let wanted = api::NewLeaseMove { to: Some(to.to_owned()), by: "demo".to_owned(), ..Default::default() };
-    let moved = doors.api().send(api::move_lease(HUB, &wanted)).await?;
-    Ok(moved.receipt.as_ref().map_or_else(|| format!("the handover to {to} is in progress"), told))
+    let moved = proxies.api().send(api::move_lease(HUB, &wanted)).await?;
+    Ok(moved
+        .receipt
+        .as_ref()
+        .map_or_else(|| format!("the handover to {to} is in progress"), describe_receipt))
 }
 
 /// Hands the hub back to the region that lost it, as soon as nothing blocks that. False on timeout.
-pub(super) async fn come_home(doors: Doors, home: String, story: Arc<Story>) -> bool {
+pub(super) async fn fail_back(proxies: ClientEndpoints, home: String, event_log: Arc<Story>) -> bool {
     let began = Instant::now();
     loop {
-        let lease = doors.api().send(api::show_lease(HUB)).await;
+        let lease = proxies.api().send(api::show_lease(HUB)).await;
         // The region returned before a failover happened.
         if lease.is_ok_and(|lease| lease.owner == home && lease.moving.is_none()) {
             return true;
         }
-        let why = match hand_over(&doors, &home).await {
+        let why = match hand_over(&proxies, &home).await {
             Ok(receipt) => {
-                story.tell(&receipt);
+                event_log.report(&receipt);
                 return true;
             }
             Err(failed) => failed,
         };
         if began.elapsed() > HOME_MAX {
-            story.tell(&format!("failback to {home} failed: {}", why.happened()));
+            event_log.report(&format!("failback to {home} failed: {}", why.happened()));
             return false;
         }
         tokio::time::sleep(AGAIN).await;
     }
 }
 
-fn told(receipt: &api::LeaseReceipt) -> String {
+fn describe_receipt(receipt: &api::LeaseReceipt) -> String {
     let api::LeaseReceipt { from, to, epoch_before, epoch, took_ms, pause_ms, .. } = receipt;
     format!(
         "receipt: {from} handed the hub over to {to}, epoch {epoch_before} to {epoch}, in {took_ms} ms; \
@@ -184,6 +187,6 @@ mod tests {
         };
         let line =
             "receipt: north handed the hub over to west, epoch 2 to 3, in 310 ms; work paused for 90 ms";
-        assert_eq!(told(&receipt), line);
+        assert_eq!(describe_receipt(&receipt), line);
     }
 }

@@ -56,10 +56,11 @@ pub(crate) fn run(plan: Plan, global: &Global) -> Result<Exit, Failed> {
         runtime.map_err(|error| Failed::local(format!("cannot start the async runtime: {error}")))?;
     let dir = make_dir()?;
     let played = runtime.block_on(async {
-        let hear = |kind| {
+        let listen_for = |kind| {
             signal(kind).map_err(|error| Failed::local(format!("cannot install a signal handler: {error}")))
         };
-        let (mut terminate, mut hangup) = (hear(SignalKind::terminate())?, hear(SignalKind::hangup())?);
+        let (mut terminate, mut hangup) =
+            (listen_for(SignalKind::terminate())?, listen_for(SignalKind::hangup())?);
         tokio::select! {
             biased;
             played = play(plan, &dir, global) => played,
@@ -89,10 +90,13 @@ async fn play(plan: Plan, dir: &Path, global: &Global) -> Result<Option<Verdict>
         (false, true) => Reader::Nobody,
         (false, false) => Reader::Lines,
     };
-    let story = Arc::new(Story::new(reader));
-    let played =
-        if has_keys { keys::play(plan, dir, story).await } else { script::play(plan, dir, story).await };
-    played.map(Some)
+    let event_log = Arc::new(Story::new(reader));
+    let result = if has_keys {
+        keys::play(plan, dir, event_log).await
+    } else {
+        script::play(plan, dir, event_log).await
+    };
+    result.map(Some)
 }
 
 /// Creates a private directory, never reusing one from an earlier run or another user.

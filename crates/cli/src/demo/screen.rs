@@ -76,9 +76,9 @@ impl Screen {
         )));
         lines.extend((0..regions(self.places.len()).len()).map(|region| self.region(region)));
         lines.extend([String::new(), self.counts(), String::new()]);
-        let mut story = self.story.last(STORY_LINES);
-        story.resize(STORY_LINES, String::new());
-        lines.extend(story);
+        let mut event_log = self.story.last(STORY_LINES);
+        event_log.resize(STORY_LINES, String::new());
+        lines.extend(event_log);
         lines.push(String::new());
         lines
     }
@@ -89,9 +89,9 @@ impl Screen {
             (0..self.places.len()).filter(|node| self.places[*node].region == region).collect();
         let states = self.states.borrow();
         let marks: Vec<String> = nodes.iter().map(|node| self.mark(states[*node])).collect();
-        let said = self.leaders.borrow().clone();
-        let (leads, lag) = (together(&said.leads, &nodes), together(&said.lags, &nodes));
-        let role = match said.owner {
+        let state = self.leaders.borrow().clone();
+        let (leads, lag) = (together(&state.leads, &nodes), together(&state.lags, &nodes));
+        let role = match state.owner {
             None => "-".to_owned(),
             Some((owner, epoch)) if owner == names[region] || names.len() == 1 => {
                 format!("OWNER, epoch {epoch}")
@@ -103,14 +103,18 @@ impl Screen {
         let far: Vec<String> =
             others.map(|other| format!("{} {} ms", names[other], delay(region, other).as_millis())).collect();
         // Marks may contain colour codes, which have no width.
-        let room = " ".repeat(10_usize.saturating_sub(2 * nodes.len() - 1));
+        let padding = " ".repeat(10_usize.saturating_sub(2 * nodes.len() - 1));
         let far = self.dim(&far.join(", "));
-        format!("  {:<9}{}{room}{role:<16}{leads:<7}{lag:<7}{done:<13}{far}", names[region], marks.join(" "))
+        format!(
+            "  {:<9}{}{padding}{role:<16}{leads:<7}{lag:<7}{done:<13}{far}",
+            names[region],
+            marks.join(" ")
+        )
     }
 
     fn counts(&self) -> String {
         let (finished, under_way, lost) =
-            self.book.read(|page| (page.findings.finished, page.under_way.len(), page.findings.lost.len()));
+            self.book.read(|page| (page.findings.finished, page.in_flight.len(), page.findings.lost.len()));
         let twice = self.world.lock().unwrap_or_else(PoisonError::into_inner).charged_twice();
         let bad = |count: usize, what: &str| {
             let text = format!("{count} {what}");
@@ -142,8 +146,8 @@ impl Screen {
 }
 
 /// The sum of these nodes' values, or `-` if they are unknown.
-fn together<T: Copy + Sum + ToString>(said: &[T], nodes: &[usize]) -> String {
-    let sum: Option<T> = nodes.iter().map(|node| said.get(*node).copied()).sum();
+fn together<T: Copy + Sum + ToString>(values: &[T], nodes: &[usize]) -> String {
+    let sum: Option<T> = nodes.iter().map(|node| values.get(*node).copied()).sum();
     sum.map_or_else(|| "-".to_owned(), |sum| sum.to_string())
 }
 
@@ -153,15 +157,15 @@ fn head(scene: &Scene, dir: &Path) -> Vec<String> {
         1 => "one node".to_owned(),
         regions => format!("{nodes} nodes in {regions} regions"),
     };
-    let grpc: Vec<String> = scene.doors.grpc.iter().map(ToString::to_string).collect();
+    let grpc: Vec<String> = scene.endpoints.grpc.iter().map(ToString::to_string).collect();
     let mut lines = vec![
         format!("outlast {} demo · {what} · data in {}", env!("CARGO_PKG_VERSION"), dir.display()),
         String::new(),
         format!("  SDKs   {}, hub \"default\", served by any live node", grpc.join(" and ")),
-        format!("  UI     http://{}/ui/", scene.doors.http),
-        format!("  API    http://{}/api/v1/docs", scene.doors.http),
+        format!("  UI     http://{}/ui/", scene.endpoints.http),
+        format!("  API    http://{}/api/v1/docs", scene.endpoints.http),
     ];
-    if scene.doors.access().is_some() {
+    if scene.endpoints.access().is_some() {
         lines.push(
             "  TLS    between nodes and for the demo's own clients; the addresses above need no TLS or token"
                 .to_owned(),
@@ -181,17 +185,17 @@ fn draw(lines: &[String], height: usize) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::leaders::Said;
+    use super::super::leaders::PollResults;
     use super::super::places::places;
     use super::super::story::Reader;
     use super::*;
 
-    fn screen(states: Vec<State>, said: Said) -> Screen {
+    fn screen(states: Vec<State>, state: PollResults) -> Screen {
         Screen {
             head: Vec::new(),
             places: places(states.len()),
             states: watch::channel(states).1,
-            leaders: watch::channel(said).1,
+            leaders: watch::channel(state).1,
             book: Arc::default(),
             world: order::Shared::default(),
             story: Arc::new(Story::new(Reader::Screen)),
@@ -203,13 +207,13 @@ mod tests {
     fn a_region_is_one_row_with_its_nodes_its_role_and_their_sums() {
         let mut states = vec![State::Up; 9];
         states[1..4].copy_from_slice(&[State::Down, State::CutOff, State::Starting]);
-        let said = Said {
+        let state = PollResults {
             leads: vec![1, 0, 0, 2, 1, 0, 0, 0, 2],
             lags: vec![0, 7, 1, 0, 0, 0, 0, 0, 0],
             owner: Some(("north".to_owned(), 2)),
         };
         assert_eq!(
-            screen(states, said).picture()[1..5],
+            screen(states, state).picture()[1..5],
             [
                 "  REGION   NODES     HUB             LEADS  LAG    ORDERS DONE  ONE-WAY LATENCY",
                 "  west     ● ✗ ⊘     standby         1      8      0            north 9 ms, east 35 ms",
@@ -221,17 +225,17 @@ mod tests {
 
     #[test]
     fn unknown_values_are_not_shown_as_zero() {
-        let row = screen(vec![State::Starting], Said::default()).region(0);
+        let row = screen(vec![State::Starting], PollResults::default()).region(0);
         assert_eq!(row.split_whitespace().collect::<Vec<_>>(), ["here", "◌", "-", "-", "-", "0"]);
     }
 
     #[test]
     fn losses_are_counted_in_red() {
-        let mut screen = screen(vec![State::Up], Said::default());
+        let mut screen = screen(vec![State::Up], PollResults::default());
         screen.book.write(|page| {
             page.findings.finished = 5;
             page.findings.lost.push("order-0006".to_owned());
-            page.under_way.extend([7, 8]);
+            page.in_flight.extend([7, 8]);
         });
         assert_eq!(screen.counts(), "  5 orders finished · 2 in flight · 1 lost · 0 charged twice");
         screen.is_coloured = true;
@@ -240,7 +244,7 @@ mod tests {
 
     #[test]
     fn long_event_log_shows_its_tail_at_a_fixed_height() {
-        let screen = screen(vec![State::Up], Said::default());
+        let screen = screen(vec![State::Up], PollResults::default());
         let height = screen.picture().len();
         (1..=3 * STORY_LINES).for_each(|line| screen.story.explain(&line.to_string()));
         let picture = screen.picture();

@@ -28,28 +28,28 @@ const IN_FLIGHT: usize = 3;
 /// The faults injected into a cluster.
 const FAULTS: [Fault; 4] = [Fault::Workers, Fault::Node, Fault::Domain, Fault::Region];
 
-pub(super) async fn play(plan: Plan, dir: &Path, story: Arc<Story>) -> Result<Verdict, Failed> {
+pub(super) async fn play(plan: Plan, dir: &Path, event_log: Arc<Story>) -> Result<Verdict, Failed> {
     let faults: &[Fault] = if plan.nodes == 1 { &[Fault::Node; 2] } else { &FAULTS };
-    let mut scene = Scene::set(dir, plan.nodes, Ports::Any, story).await?;
+    let mut scene = Scene::set(dir, plan.nodes, Ports::Any, event_log).await?;
     scene.begin(Pace { rate: RATE_MIN.max(plan.orders / 10), at_least: plan.orders }).await?;
     let steps = u32::try_from(faults.len()).unwrap_or(0) + 1;
     let step = usize::try_from(plan.orders / steps).unwrap_or(0);
     let mut wanted = step;
     for fault in faults {
         let is_busy =
-            scene.book.until(|page| page.findings.finished >= wanted && page.under_way.len() >= IN_FLIGHT);
+            scene.book.until(|page| page.findings.finished >= wanted && page.in_flight.len() >= IN_FLIGHT);
         drop(timeout(STEP_MAX, is_busy).await);
         if *fault == Fault::Workers {
             drop(timeout(STEP_MAX, scene.leaders.wait_for(|polled| polled.owner.is_some())).await);
         }
         let Some(hit) = scene.strike(*fault).await? else { continue };
         let is_over = scene.book.until(|page| {
-            hit.iter().all(|order| !page.under_way.contains(order))
+            hit.iter().all(|order| !page.in_flight.contains(order))
                 && page.outages.last().is_some_and(|outage| outage.is_over)
         });
         drop(timeout(STEP_MAX, is_over).await);
-        scene.bring_back().await?;
-        scene.come_home().await;
+        scene.heal_all().await?;
+        scene.fail_back().await;
         wanted = scene.book.read(|page| page.findings.finished) + step;
     }
     let drills: &[DrillKind] =

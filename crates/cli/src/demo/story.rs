@@ -34,16 +34,16 @@ impl Story {
         Self { begun: Instant::now(), reader, lines: Mutex::default() }
     }
 
-    pub(super) fn tell(&self, what: &str) {
-        self.say(format!("{:>7.2} s  {what}", self.begun.elapsed().as_secs_f64()));
+    pub(super) fn report(&self, what: &str) {
+        self.write_line(format!("{:>7.2} s  {what}", self.begun.elapsed().as_secs_f64()));
     }
 
     /// Adds a line without a timestamp.
     pub(super) fn explain(&self, what: &str) {
-        self.say(format!("  {what}"));
+        self.write_line(format!("  {what}"));
     }
 
-    fn say(&self, line: String) {
+    fn write_line(&self, line: String) {
         match self.reader {
             Reader::Nobody => {}
             Reader::Lines => note(&line),

@@ -13,7 +13,7 @@ use super::customers::{Customer, Market};
 use crate::shop::order::Order;
 
 /// Maximum orders in flight.
-const UNDER_WAY_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 
 /// The rate and number of orders.
 #[derive(Debug, Clone, Copy)]
@@ -26,7 +26,7 @@ pub(super) struct Pace {
 
 /// Returns once it has been told to stop and all orders have ended.
 pub(super) async fn trickle(market: Arc<Market>, pace: Pace, mut enough: watch::Receiver<bool>) {
-    let places = Arc::new(Semaphore::new(UNDER_WAY_MAX));
+    let places = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut customers = JoinSet::new();
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / pace.rate);
     // After an outage, resume at the same rate instead of in a burst.

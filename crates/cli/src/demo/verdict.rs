@@ -25,14 +25,14 @@ pub(super) struct Verdict {
     pub(super) charged_twice: usize,
     pub(super) repeated: u32,
     pub(super) outages: Vec<Outage>,
-    pub(super) homecomings: Homecomings,
+    pub(super) failbacks: Failbacks,
     pub(super) drills: Vec<Drilled>,
     pub(super) took: Duration,
 }
 
 /// Counts of successful (`home`) and failed (`away`) failbacks.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Homecomings {
+pub(super) struct Failbacks {
     pub(super) home: usize,
     pub(super) away: usize,
 }
@@ -107,7 +107,7 @@ impl Verdict {
             none("orders charged twice", "orders charged twice", self.charged_twice),
         ];
         marks.extend(self.outages.iter().flat_map(|outage| [waited(outage), stood_still(outage)]));
-        let Homecomings { home, away } = self.homecomings;
+        let Failbacks { home, away } = self.failbacks;
         if home + away > 0 {
             marks.push(Mark {
                 name: "hub handed back to the region that lost it".to_owned(),
@@ -225,7 +225,7 @@ mod tests {
             charged_twice: 0,
             repeated: 3,
             outages: vec![outage("west-1 killed", 410), outage("region west lost", 3_380)],
-            homecomings: Homecomings { home: 1, away: 0 },
+            failbacks: Failbacks { home: 1, away: 0 },
             drills: Vec::new(),
             took: Duration::from_millis(12_300),
         }
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn failed_failback_does_not_pass() {
-        let away = Verdict { homecomings: Homecomings { home: 1, away: 1 }, ..verdict() };
+        let away = Verdict { failbacks: Failbacks { home: 1, away: 1 }, ..verdict() };
         assert_eq!(away.exit(), Exit::NotPassed);
     }
 

@@ -34,13 +34,13 @@ pub(crate) fn refused(why: impl Into<String>) -> Failed {
     Failed::new(Exit::RefusedForSafety, &codes::DRILL_REFUSED, why)
 }
 
-/// Runs a drill to its verdict, and passes each step to `tell`. An error means that there is no verdict.
+/// Runs a drill to its verdict, and passes each step to `on_progress`. An error means that there is no verdict.
 pub(crate) async fn execute(
     plan: &Plan,
-    tell: &dyn Fn(&str),
+    on_progress: &dyn Fn(&str),
     interrupt: impl Future<Output = ()>,
 ) -> Result<DrillReport, Failed> {
-    let (timeline, options) = (Timeline::new(tell), &plan.options);
+    let (timeline, options) = (Timeline::new(on_progress), &plan.options);
     let request = NewDrill { kind: options.kind, hub: plan.hub.clone(), store: plan.store.clone() };
     let mut records = vec![(&options.cluster, options.cluster.send(api::begin_drill(&request)).await?.id)];
     let work = async {
@@ -67,13 +67,20 @@ pub(crate) async fn execute(
     timeline.add("removing the scratch hub");
     for (cluster, id) in records.into_iter().rev() {
         if let Err(failed) = cluster.send(api::update_drill(id, &end)).await {
-            tell(&format!("warning: {} did not record the result: {}", cluster.url, failed.happened()));
+            on_progress(&format!(
+                "warning: {} did not record the result: {}",
+                cluster.url,
+                failed.happened()
+            ));
         }
         if !matches!(
             timeout(CLEANUP_WAIT, cluster.until(api::show_drill(id), |it| it.cleaned_up)).await,
             Ok(Ok(_))
         ) {
-            tell(&format!("warning: {} is still cleaning up; see `outlast drill show {id}`", cluster.url));
+            on_progress(&format!(
+                "warning: {} is still cleaning up; see `outlast drill show {id}`",
+                cluster.url
+            ));
         }
     }
     if let Some(directory) = &plan.temporary_store {

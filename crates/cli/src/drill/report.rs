@@ -39,16 +39,16 @@ pub(super) struct Timeline<'a> {
     began: Instant,
     started_at: jiff::Timestamp,
     events: RefCell<Vec<DrillEvent>>,
-    tell: &'a dyn Fn(&str),
+    report: &'a dyn Fn(&str),
 }
 
 impl<'a> Timeline<'a> {
-    pub(super) fn new(tell: &'a dyn Fn(&str)) -> Self {
-        Self { began: Instant::now(), started_at: jiff::Timestamp::now(), events: RefCell::default(), tell }
+    pub(super) fn new(report: &'a dyn Fn(&str)) -> Self {
+        Self { began: Instant::now(), started_at: jiff::Timestamp::now(), events: RefCell::default(), report }
     }
 
     pub(super) fn add(&self, text: &str) {
-        (self.tell)(text);
+        (self.report)(text);
         self.events
             .borrow_mut()
             .push(DrillEvent { at_ms: millis(self.began.elapsed()), text: format!("{text:.400}") });

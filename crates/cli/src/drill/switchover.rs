@@ -29,8 +29,8 @@ impl Run<'_> {
         standby.send(api::create_link(self.hub, &link)).await?;
         self.until_ready(standby).await?;
         let endpoint = standby.endpoint(url)?;
-        let greeted = self.workload.client(&endpoint)?.deadline(Duration::from_secs(30)).hello().await;
-        greeted.map_err(|why| {
+        let hello = self.workload.client(&endpoint)?.deadline(Duration::from_secs(30)).hello().await;
+        hello.map_err(|why| {
             refused(format!("cannot reach the standby at {url}: {why}"))
                 .next("pass its address with --standby-grpc URL")
         })?;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Look;
+use super::FormatOptions;
 
 /// Shown for an absent or empty value.
 const NOTHING: &str = "-";
@@ -54,11 +54,11 @@ pub(crate) fn value(value: &impl Serialize) -> String {
 }
 
 /// An optional RFC 3339 time, as an age unless `--utc` is set.
-pub(crate) fn time(value: &impl Serialize, look: &Look) -> String {
+pub(crate) fn time(value: &impl Serialize, style: &FormatOptions) -> String {
     let text = plain(value);
     match text.parse::<jiff::Timestamp>() {
-        Ok(time) if !look.is_utc => {
-            let now = look.now.unwrap_or_else(jiff::Timestamp::now);
+        Ok(time) if !style.is_utc => {
+            let now = style.now.unwrap_or_else(jiff::Timestamp::now);
             age(now.as_second() - time.as_second())
         }
         Ok(_) | Err(_) => text,
@@ -104,9 +104,9 @@ mod tests {
 
     #[test]
     fn time_reached_during_a_wait_is_shown_as_past() {
-        let look = Look { form: crate::args::Form::Table, is_utc: false, now: None };
+        let style = FormatOptions { form: crate::args::Form::Table, is_utc: false, now: None };
         let ended = jiff::Timestamp::now().to_string();
-        assert!(!time(&ended, &look).starts_with("in "));
+        assert!(!time(&ended, &style).starts_with("in "));
     }
 
     #[test]

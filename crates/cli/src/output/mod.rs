@@ -17,7 +17,7 @@ use crate::failed::{Exit, Failed};
 
 /// Formatting options.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Look {
+pub(crate) struct FormatOptions {
     pub(crate) form: Form,
     /// Absolute times.
     pub(crate) is_utc: bool,
@@ -25,13 +25,13 @@ pub(crate) struct Look {
     pub(crate) now: Option<jiff::Timestamp>,
 }
 
-impl Look {
+impl FormatOptions {
     pub(crate) fn of(global: &Global) -> Self {
         Self { form: global.output, is_utc: global.utc, now: None }
     }
 }
 
-type Cell<T> = fn(&T, &Look) -> String;
+type Cell<T> = fn(&T, &FormatOptions) -> String;
 
 /// A column of a table of `T`.
 #[derive(Debug, Clone)]
@@ -57,9 +57,9 @@ pub(crate) const fn id_column<T>(cell: Cell<T>) -> Column<T> {
     Column { title: "", form: Form::Ids, cell }
 }
 
-fn id_line<T>(item: &T, columns: &[Column<T>], look: &Look) -> String {
+fn id_line<T>(item: &T, columns: &[Column<T>], style: &FormatOptions) -> String {
     let column = columns.iter().rfind(|column| column.form == Form::Ids).or(columns.first());
-    column.map(|column| (column.cell)(item, look) + "\n").unwrap_or_default()
+    column.map(|column| (column.cell)(item, style) + "\n").unwrap_or_default()
 }
 
 /// Formats a list: `json` for `-o json`, otherwise one line per item.
@@ -67,28 +67,28 @@ pub(crate) fn format_list<T>(
     json: &Value,
     items: &[Document<T>],
     columns: &[Column<T>],
-    look: &Look,
+    style: &FormatOptions,
 ) -> String {
-    match look.form {
-        Form::Table | Form::Wide => table::rows(items, columns, look),
+    match style.form {
+        Form::Table | Form::Wide => table::rows(items, columns, style),
         Form::Json => format!("{json:#}\n"),
-        Form::Jsonl | Form::Ids => items.iter().map(|item| format_item(item, columns, look)).collect(),
+        Form::Jsonl | Form::Ids => items.iter().map(|item| format_item(item, columns, style)).collect(),
     }
 }
 
 /// Formats one object. Its table has one line per column.
-pub(crate) fn format_item<T>(item: &Document<T>, columns: &[Column<T>], look: &Look) -> String {
-    match look.form {
-        Form::Table | Form::Wide => table::fields(&item.value, columns, look),
+pub(crate) fn format_item<T>(item: &Document<T>, columns: &[Column<T>], style: &FormatOptions) -> String {
+    match style.form {
+        Form::Table | Form::Wide => table::fields(&item.value, columns, style),
         Form::Json => format!("{:#}\n", item.json),
         Form::Jsonl => format!("{}\n", item.json),
-        Form::Ids => id_line(&item.value, columns, look),
+        Form::Ids => id_line(&item.value, columns, style),
     }
 }
 
 /// Prints one object.
 pub(crate) fn show<T>(item: &Document<T>, columns: &[Column<T>], global: &Global) -> Result<Exit, Failed> {
-    print(&format_item(item, columns, &Look::of(global))).map(|()| Exit::Done)
+    print(&format_item(item, columns, &FormatOptions::of(global))).map(|()| Exit::Done)
 }
 
 /// Prints a response whose JSON field `name` holds `items`.
@@ -99,7 +99,8 @@ pub(crate) fn show_list<L, T: Clone>(
     columns: &[Column<T>],
     global: &Global,
 ) -> Result<Exit, Failed> {
-    print(&format_list(&list.json, &list.items(name, items), columns, &Look::of(global))).map(|()| Exit::Done)
+    print(&format_list(&list.json, &list.items(name, items), columns, &FormatOptions::of(global)))
+        .map(|()| Exit::Done)
 }
 
 /// Prints a list that the CLI assembled with [`Document::list`].
@@ -108,7 +109,7 @@ pub(crate) fn show_rows<T>(
     columns: &[Column<T>],
     global: &Global,
 ) -> Result<Exit, Failed> {
-    print(&format_list(&rows.json, rows, columns, &Look::of(global))).map(|()| Exit::Done)
+    print(&format_list(&rows.json, rows, columns, &FormatOptions::of(global))).map(|()| Exit::Done)
 }
 
 /// Prints the result of a command that has no table. Only the JSON formats print anything.
@@ -168,8 +169,8 @@ mod tests {
         })
     }
 
-    fn look(form: Form) -> Look {
-        Look { form, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() }
+    fn format_options(form: Form) -> FormatOptions {
+        FormatOptions { form, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() }
     }
 
     fn list(form: Form) -> String {
@@ -178,7 +179,7 @@ mod tests {
             instance("long one", "2026-11-18T10:00:00Z", "null"),
         ];
         let list = Document::list("things", items);
-        format_list(&list.json, &list, COLUMNS, &look(form))
+        format_list(&list.json, &list, COLUMNS, &format_options(form))
     }
 
     #[test]
@@ -211,7 +212,7 @@ mod tests {
 
     #[test]
     fn empty_list_is_a_header_or_nothing() {
-        let text = |form| format_list(&Value::Null, &[], COLUMNS, &look(form));
+        let text = |form| format_list(&Value::Null, &[], COLUMNS, &format_options(form));
         assert_eq!(text(Form::Table), "ID  AGE\n");
         assert_eq!((text(Form::Jsonl), text(Form::Ids)), (String::new(), String::new()));
     }
@@ -219,7 +220,7 @@ mod tests {
     #[test]
     fn single_item_prints_in_every_format() {
         let item = instance("a", "2026-11-21T09:00:00Z", r#""x""#);
-        let text = |form| format_item(&item, COLUMNS, &look(form));
+        let text = |form| format_item(&item, COLUMNS, &format_options(form));
         assert_eq!(text(Form::Table), "id   a\nage  1h\n");
         assert_eq!(text(Form::Wide), "id     a\nage    1h\ninput  x\n");
         assert_eq!(text(Form::Ids), "a\n");
@@ -231,7 +232,7 @@ mod tests {
     fn no_format_prints_user_control_characters() {
         let list = Document::list("things", vec![instance("a\u{1b}[31m\n", "", "null")]);
         for form in [Form::Table, Form::Wide, Form::Json, Form::Jsonl, Form::Ids] {
-            let text = format_list(&list.json, &list, COLUMNS, &look(form));
+            let text = format_list(&list.json, &list, COLUMNS, &format_options(form));
             assert!(!text.contains('\u{1b}'), "{text:?}");
         }
     }

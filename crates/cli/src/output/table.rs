@@ -5,31 +5,31 @@
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 
-use super::{Column, Document, Look};
+use super::{Column, Document, FormatOptions};
 use crate::args::Form;
 
 /// A table with a row for each item.
-pub(super) fn rows<T>(items: &[Document<T>], columns: &[Column<T>], look: &Look) -> String {
-    let columns = shown(columns, look);
+pub(super) fn rows<T>(items: &[Document<T>], columns: &[Column<T>], style: &FormatOptions) -> String {
+    let columns = shown(columns, style);
     let mut table = empty();
     table.set_header(columns.iter().map(|column| column.title));
     for item in items {
-        table.add_row(columns.iter().map(|column| (column.cell)(item, look)));
+        table.add_row(columns.iter().map(|column| (column.cell)(item, style)));
     }
     laid_out(&mut table)
 }
 
 /// A table with a line for each field of one item.
-pub(super) fn fields<T>(item: &T, columns: &[Column<T>], look: &Look) -> String {
+pub(super) fn fields<T>(item: &T, columns: &[Column<T>], style: &FormatOptions) -> String {
     let mut table = empty();
-    for column in shown(columns, look) {
-        table.add_row([column.title.to_lowercase(), (column.cell)(item, look)]);
+    for column in shown(columns, style) {
+        table.add_row([column.title.to_lowercase(), (column.cell)(item, style)]);
     }
     laid_out(&mut table)
 }
 
-fn shown<'a, T>(columns: &'a [Column<T>], look: &Look) -> Vec<&'a Column<T>> {
-    columns.iter().filter(|column| [Form::Table, look.form].contains(&column.form)).collect()
+fn shown<'a, T>(columns: &'a [Column<T>], style: &FormatOptions) -> Vec<&'a Column<T>> {
+    columns.iter().filter(|column| [Form::Table, style.form].contains(&column.form)).collect()
 }
 
 fn empty() -> Table {

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 /// The event that the warehouse raises, with the packer's name.
 pub(crate) const PACKED: Event<String> = Event::new("packed");
 /// How long an ordinary order may wait for its packing.
-const PACK_PATIENCE: Duration = Duration::from_secs(24 * 3600);
+const PACK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Packing timeout of an order that is never packed.
-const PACK_PATIENCE_SHORT: Duration = Duration::from_millis(1500);
+const PACK_TIMEOUT_SHORT: Duration = Duration::from_millis(1500);
 
 /// What a customer orders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,8 +112,8 @@ pub(crate) async fn fulfil(ctx: Context, order: Order) -> Result<Receipt, Failur
     let reservation = ctx.call(reserve, &order).await?;
     let policy = Retry::new(5, Duration::from_millis(100)).delay_max(Duration::from_secs(1));
     let payment = ctx.call(charge, &order).retry(policy).await?;
-    let patience = if order.is_packed() { PACK_PATIENCE } else { PACK_PATIENCE_SHORT };
-    let packed_by = match ctx.timeout(patience, ctx.wait_event(PACKED)).await {
+    let timeout = if order.is_packed() { PACK_TIMEOUT } else { PACK_TIMEOUT_SHORT };
+    let packed_by = match ctx.timeout(timeout, ctx.wait_event(PACKED)).await {
         Ok(name) => name?,
         Err(_elapsed) => "nobody in time".to_owned(),
     };

@@ -69,7 +69,7 @@ impl State<'_> {
     pub(super) fn take_approval(&mut self, by: &str, event: &RecordAuditEvent) -> Loaded<bool> {
         let (verb, on, detail) = (&*event.verb, &*event.on, &*event.detail);
         let (mut waiting, mut by_caller, mut on_target, mut found) = (0, 0, 0, None);
-        for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))? {
+        for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::table(rows::APPROVAL), usize::MAX))? {
             let row: Approval = decode(&bytes);
             if Timestamp::from(row.expires) <= self.at {
                 self.tx.remove(key)?;
@@ -113,7 +113,7 @@ impl State<'_> {
         if self.cluster_settings().edition() < PERSONAL_SINCE {
             return Ok(());
         }
-        for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))? {
+        for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::table(rows::APPROVAL), usize::MAX))? {
             let row: Approval = decode(&bytes);
             if row.by == name || row.approved_by == name {
                 self.tx.remove(key)?;
@@ -140,6 +140,6 @@ impl State<'_> {
 
 /// Requests that await approval or execution, possibly including expired ones.
 pub fn approvals(rows: &WorkingSet) -> Result<Vec<Approval>, Needs> {
-    let page = Transaction::new(rows).range(&Range::all(KeyBuilder::room(rows::APPROVAL), usize::MAX))?;
+    let page = Transaction::new(rows).range(&Range::all(KeyBuilder::table(rows::APPROVAL), usize::MAX))?;
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }

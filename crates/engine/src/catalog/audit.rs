@@ -224,7 +224,7 @@ impl AuditEventView {
 pub fn audit_events(rows: &WorkingSet, after: u64, limit: usize) -> Result<AuditPage, Needs> {
     let tx = Transaction::new(rows);
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
-    let all = Range::all(KeyBuilder::room(rows::AUDIT_EVENT), limit);
+    let all = Range::all(KeyBuilder::table(rows::AUDIT_EVENT), limit);
     let page = tx.range(&Range { from: audit_event_key(after.saturating_add(1)), ..all })?;
     let audit_events = page.iter().map(|(_, bytes)| decode::<AuditEventRow>(bytes).view()).collect();
     Ok(AuditPage { audit_events, last: Link { number: meta.audit_events, hash: meta.audit_hash } })

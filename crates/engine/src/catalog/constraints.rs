@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::catalog::replicas::is_wish;
+use crate::catalog::replicas::are_valid_requirements;
 use crate::catalog::rows::node_key;
 use crate::catalog::{HubView, NodeView, Refusal, Reply, State, Survive, is_domain_path};
 use crate::mutants;
@@ -180,7 +180,7 @@ impl State<'_> {
 
     pub(super) fn set_replication(&mut self, command: &SetReplication) -> Loaded<Reply> {
         let SetReplication { survive, target, min, .. } = *command;
-        if !is_wish(survive, target, min) {
+        if !are_valid_requirements(survive, target, min) {
             return Ok(Reply::Refused(Refusal::PlacementInvalid));
         }
         let Some(mut row) = self.row(&command.name)? else { return Ok(Reply::Refused(Refusal::NotFound)) };

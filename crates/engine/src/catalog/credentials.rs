@@ -142,7 +142,7 @@ impl State<'_> {
 
 /// All credentials, in order of their names.
 pub fn credentials(rows: &WorkingSet) -> Result<Vec<CredentialView>, Needs> {
-    let all = Range::all(KeyBuilder::room(rows::CREDENTIAL), CREDENTIALS_MAX as usize);
+    let all = Range::all(KeyBuilder::table(rows::CREDENTIAL), CREDENTIALS_MAX as usize);
     let page = Transaction::new(rows).range(&all)?;
     Ok(page.iter().map(|(_, bytes)| decode::<CredentialRow>(bytes).view()).collect())
 }

@@ -346,11 +346,11 @@ impl DrillStep {
 }
 
 fn drills_key() -> Key {
-    KeyBuilder::room(rows::DRILLS).key()
+    KeyBuilder::table(rows::DRILLS).key()
 }
 
 fn report_key(id: u64) -> Key {
-    KeyBuilder::room(rows::DRILL_REPORT).number(id).key()
+    KeyBuilder::table(rows::DRILL_REPORT).number(id).key()
 }
 
 impl State<'_> {
@@ -393,7 +393,7 @@ impl State<'_> {
                 self.row(name)?.is_some() || self.is_linked(name)? || self.is_restoring(name)?,
             )
         } else {
-            let hubs = self.tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))?;
+            let hubs = self.tx.range(&Range::all(KeyBuilder::table(rows::HUB), usize::MAX))?;
             (0, hubs.iter().any(|(_, bytes)| drill.exempts(&decode::<HubRow>(bytes).name, None)))
         };
         if is_taken

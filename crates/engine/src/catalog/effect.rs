@@ -212,7 +212,7 @@ impl HubView {
     }
 
     /// The time until which a deleted hub is guaranteed to be retained.
-    pub fn kept_until(&self) -> Option<Timestamp> {
+    pub fn retained_until(&self) -> Option<Timestamp> {
         self.deleted.map(|at| at.plus(std::time::Duration::from_secs(TOMBSTONE_SECONDS)))
     }
 }
@@ -255,7 +255,7 @@ impl NodeView {
     }
 
     /// Its spare capacity while it holds `held` replicas.
-    pub fn room(&self, held: u32) -> u32 {
+    pub fn spare_capacity(&self, held: u32) -> u32 {
         self.capacity.unwrap_or(u32::MAX).saturating_sub(held)
     }
 

@@ -41,7 +41,11 @@ impl State<'_> {
             && Mode::try_from(command.mode).is_ok()
             && command.owner.as_deref().is_none_or(nodes::is_site)
             && super::lease::is_app(&command.app)
-            && replicas::is_wish(command.survive, command.replicas_target, command.replicas_min);
+            && replicas::are_valid_requirements(
+                command.survive,
+                command.replicas_target,
+                command.replicas_min,
+            );
         if !allowed {
             return Ok(Some(Refusal::Invalid));
         }
@@ -91,7 +95,7 @@ impl State<'_> {
         if row.deleted.take().is_none() {
             return Ok(Reply::Unchanged(row.view()));
         }
-        if let Some(refusal) = self.keep_from(&row, &command.drained)? {
+        if let Some(refusal) = self.drain_sites(&row, &command.drained)? {
             return Ok(Reply::Refused(refusal));
         }
         self.store(&row)?;

@@ -84,7 +84,7 @@ pub fn check_between(before: &WorkingSet, after: &WorkingSet) -> Option<Violatio
 }
 
 fn digest_matches_rows(rows: &WorkingSet) -> Option<Violation> {
-    let others = rows.iter().filter(|(key, _)| key.room() != rows::META);
+    let others = rows.iter().filter(|(key, _)| key.table() != rows::META);
     let sum = others.fold(0_u64, |sum, (key, value)| sum.wrapping_add(row_digest(key, value)));
     let kept = meta(rows).digest;
     (sum != kept).then(|| Violation::DigestMatchesRows(format!("kept {kept}, rows {sum}")))
@@ -93,8 +93,8 @@ fn digest_matches_rows(rows: &WorkingSet) -> Option<Violation> {
 fn nodes_are_named(rows: &WorkingSet) -> Option<Violation> {
     let meta = meta(rows);
     let nodes: BTreeMap<String, u64> =
-        room::<NodeRow>(rows, rows::NODE).map(|(_, row)| (row.name, row.id)).collect();
-    let named: BTreeMap<String, u64> = room::<NumberRow>(rows, rows::NODE_NAME)
+        table_rows::<NodeRow>(rows, rows::NODE).map(|(_, row)| (row.name, row.id)).collect();
+    let named: BTreeMap<String, u64> = table_rows::<NumberRow>(rows, rows::NODE_NAME)
         .map(|(key, row)| (String::from_utf8_lossy(key.as_bytes().split_at(1).1).into_owned(), row.id))
         .collect();
     let is_counted = u32::try_from(nodes.len()) == Ok(meta.nodes_now)
@@ -106,8 +106,8 @@ fn nodes_are_named(rows: &WorkingSet) -> Option<Violation> {
 fn one_replica_per_node(rows: &WorkingSet) -> Option<Violation> {
     placements(rows).into_iter().find_map(|((hub, partition), row)| {
         let nodes: BTreeSet<u64> = row.replicas.iter().map(|part| part.node).collect();
-        let is_so = nodes.len() == row.replicas.len() && (1..=REPLICAS_MAX).contains(&nodes.len());
-        (!is_so).then(|| Violation::OneReplicaPerNode(format!("{hub}/{partition}: {row:?}")))
+        let holds = nodes.len() == row.replicas.len() && (1..=REPLICAS_MAX).contains(&nodes.len());
+        (!holds).then(|| Violation::OneReplicaPerNode(format!("{hub}/{partition}: {row:?}")))
     })
 }
 
@@ -118,7 +118,7 @@ fn replicas_are_found(rows: &WorkingSet) -> Option<Violation> {
             .extend(row.replicas.iter().map(|part| (placed_key(part.node, hub, partition), part.replica)));
     }
     let found: BTreeMap<Key, u64> =
-        room::<PlacedRow>(rows, rows::PLACED).map(|(key, row)| (key.clone(), row.replica)).collect();
+        table_rows::<PlacedRow>(rows, rows::PLACED).map(|(key, row)| (key.clone(), row.replica)).collect();
     (found != expected).then(|| Violation::ReplicasAreFound(format!("{expected:?} found as {found:?}")))
 }
 
@@ -139,7 +139,7 @@ fn placements_have_their_hub(rows: &WorkingSet) -> Option<Violation> {
 
 fn replicas_have_their_node(rows: &WorkingSet) -> Option<Violation> {
     let meta = meta(rows);
-    let nodes: BTreeSet<u64> = room::<NodeRow>(rows, rows::NODE).map(|(_, row)| row.id).collect();
+    let nodes: BTreeSet<u64> = table_rows::<NodeRow>(rows, rows::NODE).map(|(_, row)| row.id).collect();
     // The first node need not register while it is the only one.
     let exists = |node: u64| nodes.contains(&node) || (node == 1 && meta.nodes == 0);
     let implied = hubs(rows).any(|row| row.placed < row.partitions) && !exists(1);
@@ -177,7 +177,7 @@ fn leases_have_their_hub(rows: &WorkingSet) -> Option<Violation> {
         return Some(Violation::LeasesHaveTheirHub(format!("{lease:?}")));
     }
     let mut kept: BTreeMap<u32, usize> = BTreeMap::new();
-    for (key, receipt) in room::<LeaseChange>(rows, rows::LEASE_CHANGE) {
+    for (key, receipt) in table_rows::<LeaseChange>(rows, rows::LEASE_CHANGE) {
         let (hub, count) = (hub_of(key).0, kept.entry(hub_of(key).0).or_default());
         *count += 1;
         let is_known = leases.get(&hub).is_some_and(|lease| receipt.epoch <= lease.epoch);
@@ -192,8 +192,8 @@ fn lease_epochs_rise(before: &WorkingSet, after: &WorkingSet) -> Option<Violatio
     let now = leases(after);
     leases(before).into_iter().find_map(|(hub, then)| {
         let (then, now) = (then.given(), now.get(&hub)?.given());
-        let is_so = now.0 > then.0 || now == then;
-        (!is_so).then(|| Violation::LeaseEpochsRise(format!("hub {hub}: {then:?}, then {now:?}")))
+        let holds = now.0 > then.0 || now == then;
+        (!holds).then(|| Violation::LeaseEpochsRise(format!("hub {hub}: {then:?}, then {now:?}")))
     })
 }
 
@@ -215,14 +215,14 @@ fn replica_numbers_are_fresh(before: &WorkingSet, after: &WorkingSet) -> Option<
 }
 
 fn credentials_are_counted(rows: &WorkingSet) -> Option<Violation> {
-    let (found, kept) = (room::<CredentialRow>(rows, rows::CREDENTIAL).count(), meta(rows).credentials);
+    let (found, kept) = (table_rows::<CredentialRow>(rows, rows::CREDENTIAL).count(), meta(rows).credentials);
     (u32::try_from(found) != Ok(kept))
         .then(|| Violation::CredentialsAreCounted(format!("{found}, and {kept} are counted")))
 }
 
 fn audit_events_are_chained(rows: &WorkingSet) -> Option<Violation> {
     let meta = meta(rows);
-    let mut audit_events = room::<AuditEventRow>(rows, rows::AUDIT_EVENT).map(|(_, row)| row.view());
+    let mut audit_events = table_rows::<AuditEventRow>(rows, rows::AUDIT_EVENT).map(|(_, row)| row.view());
     let end = audit_events.try_fold(Link::default(), |link, audit_event| link.follow(&audit_event));
     match end {
         Ok(Link { number, hash }) if number == meta.audit_events && hash == meta.audit_hash => None,
@@ -234,7 +234,7 @@ fn audit_events_are_chained(rows: &WorkingSet) -> Option<Violation> {
 }
 
 fn audit_events_stay(before: &WorkingSet, after: &WorkingSet) -> Option<Violation> {
-    let changed = room::<AuditEventRow>(before, rows::AUDIT_EVENT)
+    let changed = table_rows::<AuditEventRow>(before, rows::AUDIT_EVENT)
         .find(|(key, row)| after.cell(key).flatten().map(decode::<AuditEventRow>).as_ref() != Some(row))?;
     Some(Violation::AuditEventsStay(format!("{:?}", changed.1)))
 }
@@ -244,15 +244,15 @@ fn meta(rows: &WorkingSet) -> CatalogRow {
 }
 
 fn hubs(rows: &WorkingSet) -> impl Iterator<Item = HubRow> {
-    room(rows, rows::HUB).map(|(_, row)| row)
+    table_rows(rows, rows::HUB).map(|(_, row)| row)
 }
 
 fn placements(rows: &WorkingSet) -> BTreeMap<(HubId, PartitionId), PlacementRow> {
-    room(rows, rows::PLACEMENT).map(|(key, row)| ((hub_of(key), partition_of(key)), row)).collect()
+    table_rows(rows, rows::PLACEMENT).map(|(key, row)| ((hub_of(key), partition_of(key)), row)).collect()
 }
 
 fn leases(rows: &WorkingSet) -> BTreeMap<u32, Lease> {
-    room(rows, rows::LEASE).map(|(key, lease)| (hub_of(key).0, lease)).collect()
+    table_rows(rows, rows::LEASE).map(|(key, lease)| (hub_of(key).0, lease)).collect()
 }
 
 /// The hub id at the start of a key.
@@ -261,8 +261,8 @@ fn hub_of(key: &Key) -> HubId {
     HubId(number.copied().map_or(0, u32::from_be_bytes))
 }
 
-fn room<R: Row>(rows: &WorkingSet, tag: u8) -> impl Iterator<Item = (&Key, R)> {
-    let builder = KeyBuilder::room(tag);
+fn table_rows<R: Row>(rows: &WorkingSet, tag: u8) -> impl Iterator<Item = (&Key, R)> {
+    let builder = KeyBuilder::table(tag);
     let all = rows.between(&builder.clone().key(), &builder.end());
     all.map(|(key, bytes): (&Key, &Bytes)| (key, decode(bytes)))
 }

@@ -58,8 +58,8 @@ pub use hub_limits::{
 pub use lease::{
     ActivityPlace, FailBack, Gate, GrantLease, LEASE_CHANGES_MAX, Lease, LeaseCause, LeaseChange, LeaseMove,
     LeasePolicy, LeaseReturn, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, OtherApps, Ownership,
-    Party, PlaceRule, RecordUnknownWrites, ReturnFacts, SetLeasePolicy, UNSETTLED_MAX, UnknownWrite, Window,
-    WorkerGrant, changes_of_lease, lease, leases, may_return, news_of_lease, returns_of_lease,
+    Party, PlaceRule, RecordUnknownWrites, ReturnFacts, SetLeasePolicy, UNKNOWN_WRITES_MAX, UnknownWrite,
+    Window, WorkerGrant, changes_of_lease, lease, lease_events_since, leases, may_return, returns_of_lease,
 };
 pub use lease::{FOLLOW_WORKERS_SINCE, MoveReason, NoteWorker};
 pub use nodes::{are_labels, is_address, is_domain_path, is_node_name, node, nodes};
@@ -192,7 +192,7 @@ impl State<'_> {
             Command::NoteOwner(command) => self.note_owner(command),
             Command::NoteWorker(command) => self.note_worker(command),
             Command::NoteReturn(command) => self.note_return(command),
-            Command::RecordUnknownWrites(command) => self.note_unsettled(command),
+            Command::RecordUnknownWrites(command) => self.record_unknown_writes(command),
             Command::CreateCredential(command) => self.create_credential(command),
             Command::RemoveCredential(command) => self.remove_credential(&command.name),
             Command::Audited(audited) => self.audited(audited),
@@ -234,7 +234,7 @@ pub fn outstanding(rows: &WorkingSet, cursor: &Cursor) -> Result<(Effects, Optio
 
 /// Hubs after `after`, in order of their names, deleted ones too.
 pub fn list(rows: &WorkingSet, after: Option<&str>, limit: usize) -> Result<Vec<HubView>, Needs> {
-    let all = Range::all(KeyBuilder::room(rows::HUB), limit);
+    let all = Range::all(KeyBuilder::table(rows::HUB), limit);
     let from = after.map_or_else(|| all.from.clone(), |after| hub_key(after).next());
     let page = Transaction::new(rows).range(&Range { from, ..all })?;
     Ok(page.iter().map(|(_, bytes)| decode::<HubRow>(bytes).view()).collect())

@@ -105,7 +105,7 @@ impl State<'_> {
             incarnation: 1,
             state: NodeState::Active.into(),
             joined: self.at.into(),
-            ..said(command)
+            ..registration_row(command)
         };
         self.tx.put(join, &NumberRow { id })?;
         self.tx.put(node_name_key(&row.name), &NumberRow { id })?;
@@ -157,7 +157,7 @@ impl State<'_> {
             capacity: before.capacity,
             reserve: before.reserve,
             joined: before.joined,
-            ..said(command)
+            ..registration_row(command)
         };
         self.tx.put(node_key(row.id), &row)?;
         Ok(Reply::Node(row.view()))
@@ -205,7 +205,7 @@ impl State<'_> {
 }
 
 /// A row with the registration's fields, but no id, state or earlier data yet.
-fn said(command: &RegisterNode) -> NodeRow {
+fn registration_row(command: &RegisterNode) -> NodeRow {
     NodeRow {
         name: command.name.clone(),
         address: command.address.clone(),
@@ -221,7 +221,7 @@ fn said(command: &RegisterNode) -> NodeRow {
 
 /// Nodes after `after`, in id order. A gap in the ids means a removed node.
 pub fn nodes(rows: &WorkingSet, after: Option<NodeId>, limit: usize) -> Result<Vec<NodeView>, Needs> {
-    let all = Range::all(KeyBuilder::room(rows::NODE), limit);
+    let all = Range::all(KeyBuilder::table(rows::NODE), limit);
     let from = after.map_or_else(|| all.from.clone(), |after| node_key(after.0).next());
     let page = Transaction::new(rows).range(&Range { from, ..all })?;
     Ok(page.iter().map(|(_, bytes)| decode::<NodeRow>(bytes).view()).collect())

@@ -22,8 +22,8 @@ use crate::serving::fencing::Fencing;
 const LEFT_MAX: usize = 2;
 
 /// Whether the replica counts and survival level are valid. 0 selects the default.
-pub(super) fn is_wish(survive: i32, target: u32, min: u32) -> bool {
-    let or = |said, default| if said == 0 { default } else { said };
+pub(super) fn are_valid_requirements(survive: i32, target: u32, min: u32) -> bool {
+    let or = |value, default| if value == 0 { default } else { value };
     let target = or(target, REPLICAS_TARGET);
     let min = or(min, REPLICAS_MIN.min(target));
     let targets_max = u32::try_from(REPLICAS_MAX).unwrap_or(u32::MAX);
@@ -155,7 +155,7 @@ impl State<'_> {
     /// Whether some partition has no placement of its own, and so is on node 1.
     pub(super) fn any_is_implied(&self) -> Loaded<bool> {
         let catalogs: Option<PlacementRow> = self.tx.get(&placement_key(CATALOG, PartitionId(0)))?;
-        let hubs = self.tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))?;
+        let hubs = self.tx.range(&Range::all(KeyBuilder::table(rows::HUB), usize::MAX))?;
         let is_whole = |row: HubRow| row.placed == row.partitions;
         Ok(catalogs.is_none() || !hubs.iter().all(|(_, bytes)| is_whole(decode(bytes))))
     }
@@ -237,7 +237,7 @@ impl State<'_> {
 
 /// Finds a hub by id with a scan, since hubs are few and this lookup is rare.
 pub(super) fn find_hub(tx: &Transaction<'_>, hub: HubId) -> Loaded<Option<HubRow>> {
-    let hubs = tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))?;
+    let hubs = tx.range(&Range::all(KeyBuilder::table(rows::HUB), usize::MAX))?;
     Ok(hubs.iter().map(|(_, bytes)| decode::<HubRow>(bytes)).find(|row| row.number == hub.0))
 }
 

@@ -45,7 +45,7 @@ impl State<'_> {
     }
 
     fn clear_old_requests(&mut self) -> Loaded<()> {
-        for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::REQUEST_AGE), CLEARED_MAX))? {
+        for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::table(rows::REQUEST_AGE), CLEARED_MAX))? {
             let age: RequestAgeRow = decode(&bytes);
             if self.at.since(Timestamp::from(age.at)) > Duration::from_secs(CALL_WINDOW_SECONDS) {
                 self.tx.remove(key)?;

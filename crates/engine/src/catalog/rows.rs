@@ -405,48 +405,48 @@ pub(crate) struct RequestAgeRow {
 impl Row for RequestAgeRow {}
 
 pub(crate) fn request_key(request: &RequestId) -> Key {
-    KeyBuilder::room(REQUEST).number(request.counter).text(&request.source).key()
+    KeyBuilder::table(REQUEST).number(request.counter).text(&request.source).key()
 }
 
 pub(crate) fn request_age_key(at: Timestamp, request: &RequestId) -> Key {
-    KeyBuilder::room(REQUEST_AGE).time(at).number(request.counter).text(&request.source).key()
+    KeyBuilder::table(REQUEST_AGE).time(at).number(request.counter).text(&request.source).key()
 }
 
 pub(crate) fn credential_key(name: &str) -> Key {
-    KeyBuilder::room(CREDENTIAL).text(name).key()
+    KeyBuilder::table(CREDENTIAL).text(name).key()
 }
 
 pub(crate) fn audit_event_key(number: u64) -> Key {
-    KeyBuilder::room(AUDIT_EVENT).number(number).key()
+    KeyBuilder::table(AUDIT_EVENT).number(number).key()
 }
 
 pub(crate) fn approval_key(number: u64) -> Key {
-    KeyBuilder::room(APPROVAL).number(number).key()
+    KeyBuilder::table(APPROVAL).number(number).key()
 }
 
 pub(crate) fn meta_key() -> Key {
-    KeyBuilder::room(META).key()
+    KeyBuilder::table(META).key()
 }
 
 pub(crate) fn hub_key(name: &str) -> Key {
-    KeyBuilder::room(HUB).text(name).key()
+    KeyBuilder::table(HUB).text(name).key()
 }
 
 pub(crate) fn node_key(id: u64) -> Key {
-    KeyBuilder::room(NODE).number(id).key()
+    KeyBuilder::table(NODE).number(id).key()
 }
 
 pub(crate) fn node_name_key(name: &str) -> Key {
-    KeyBuilder::room(NODE_NAME).text(name).key()
+    KeyBuilder::table(NODE_NAME).text(name).key()
 }
 
 pub(crate) fn node_join_key(join: &[u8]) -> Key {
-    KeyBuilder::room(NODE_JOIN).bytes(join).key()
+    KeyBuilder::table(NODE_JOIN).bytes(join).key()
 }
 
 /// All placements of a hub.
 pub(crate) fn placements(hub: HubId) -> KeyBuilder {
-    KeyBuilder::room(PLACEMENT).small(hub.0)
+    KeyBuilder::table(PLACEMENT).small(hub.0)
 }
 
 pub(crate) fn placement_key(hub: HubId, partition: PartitionId) -> Key {
@@ -455,7 +455,7 @@ pub(crate) fn placement_key(hub: HubId, partition: PartitionId) -> Key {
 
 /// The key prefix of all replicas on a node.
 pub(crate) fn placed(node: u64) -> KeyBuilder {
-    KeyBuilder::room(PLACED).number(node)
+    KeyBuilder::table(PLACED).number(node)
 }
 
 pub(crate) fn placed_key(node: u64, hub: HubId, partition: PartitionId) -> Key {
@@ -463,12 +463,12 @@ pub(crate) fn placed_key(node: u64, hub: HubId, partition: PartitionId) -> Key {
 }
 
 pub(crate) fn lease_key(hub: HubId) -> Key {
-    KeyBuilder::room(LEASE).small(hub.0).key()
+    KeyBuilder::table(LEASE).small(hub.0).key()
 }
 
 /// The receipts of a hub's lease, by their epochs.
 pub(crate) fn lease_changes(hub: HubId) -> KeyBuilder {
-    KeyBuilder::room(LEASE_CHANGE).small(hub.0)
+    KeyBuilder::table(LEASE_CHANGE).small(hub.0)
 }
 
 pub(crate) fn lease_change_key(hub: HubId, epoch: u64) -> Key {

@@ -150,9 +150,9 @@ impl State<'_> {
     }
 
     pub(super) fn raise_edition(&mut self, command: &RaiseEdition) -> Loaded<Reply> {
-        let said: BTreeSet<u64> = command.nodes.iter().copied().collect();
-        let nodes = self.tx.range(&Range::all(KeyBuilder::room(rows::NODE), usize::MAX))?;
-        if nodes.iter().any(|(_, bytes)| !said.contains(&decode::<NodeRow>(bytes).id)) {
+        let requested: BTreeSet<u64> = command.nodes.iter().copied().collect();
+        let nodes = self.tx.range(&Range::all(KeyBuilder::table(rows::NODE), usize::MAX))?;
+        if nodes.iter().any(|(_, bytes)| !requested.contains(&decode::<NodeRow>(bytes).id)) {
             return Ok(Reply::Refused(Refusal::NodesOlder));
         }
         let cluster_settings = self.meta.cluster_settings.get_or_insert_default();

@@ -55,7 +55,7 @@ impl Machine {
     }
 
     fn list(&mut self) -> Vec<HubView> {
-        let all = Range::all(KeyBuilder::room(rows::HUB), 64);
+        let all = Range::all(KeyBuilder::table(rows::HUB), 64);
         self.rows.load_range(&all, Vec::new()).unwrap();
         list(&self.rows, None, 64).unwrap()
     }
@@ -87,7 +87,7 @@ fn a_deleted_hub_keeps_its_name_until_it_is_permanently_removed() {
     ));
     assert!(matches!(machine.delete("orders").as_slice(), [Effect::Reply(Reply::Unchanged(_))]));
     assert_eq!(machine.create("orders"), refused(Refusal::Deleted));
-    let kept_until = machine.list().first().and_then(HubView::kept_until);
+    let kept_until = machine.list().first().and_then(HubView::retained_until);
     assert_eq!(kept_until, Some(Timestamp::new(3 + 7 * 86_400, 0)));
     assert!(matches!(
         machine.undelete("orders").as_slice(),
@@ -115,7 +115,7 @@ fn the_stored_digest_is_the_sum_over_the_hubs() {
     machine.create("orders");
     machine.create("billing");
     machine.delete("billing");
-    let rows = machine.rows.iter().filter(|(key, _)| key.room() == rows::HUB);
+    let rows = machine.rows.iter().filter(|(key, _)| key.table() == rows::HUB);
     let sum = rows.fold(0_u64, |sum, (key, value)| sum.wrapping_add(crate::rows::row_digest(key, value)));
     assert_eq!(applied(&machine.rows).unwrap(), (LogId { term: 1, index: 3 }, sum));
 }
@@ -158,7 +158,7 @@ fn placements_by_name_does_not_scan_all_hubs() {
             Ok(found) => break found.len(),
             Err(needs) => needs,
         };
-        assert!(needs.keys.is_empty() && needs.ranges.iter().all(|range| range.from.room() != rows::HUB));
+        assert!(needs.keys.is_empty() && needs.ranges.iter().all(|range| range.from.table() != rows::HUB));
         needs.ranges.iter().for_each(|range| machine.rows.load_range(range, Vec::new()).unwrap());
     };
     assert_eq!(partitions(HubId(1), "orders"), 8);
@@ -178,9 +178,9 @@ fn a_retried_change_is_audited_once_and_its_reply_is_kept_for_a_minute() {
         Command::Audited(Box::new(Audited { by: "ann".to_owned(), command, request }))
     };
     let count =
-        |machine: &Machine, room: u8| machine.rows.iter().filter(|(key, _)| key.room() == room).count();
+        |machine: &Machine, table: u8| machine.rows.iter().filter(|(key, _)| key.table() == table).count();
     let counts = |machine: &Machine| {
-        [rows::AUDIT_EVENT, rows::REQUEST, rows::REQUEST_AGE].map(|room| count(machine, room))
+        [rows::AUDIT_EVENT, rows::REQUEST, rows::REQUEST_AGE].map(|table| count(machine, table))
     };
     machine.apply(note(1));
     // Each entry is a second later than the one before.

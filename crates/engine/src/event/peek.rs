@@ -32,8 +32,8 @@ mod tests {
             let kind = Some(EventKind::EventRaised(raised.clone()));
             let event = HistoryEvent { event_id, timestamp, kind }.encode_to_vec();
             assert_eq!(kind_in(&event), Some((17, raised.encode_to_vec().as_slice())));
-            let (_, broken_off) = event.split_last().expect("an event has bytes");
-            assert_eq!(kind_in(broken_off), None);
+            let (_, truncated) = event.split_last().expect("an event has bytes");
+            assert_eq!(kind_in(truncated), None);
         }
         assert_eq!(kind_in(&[]), None);
     }

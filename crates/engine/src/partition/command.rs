@@ -380,8 +380,8 @@ pub struct CompleteOrchestrationTurn {
     /// Passed to the worker with the next turn.
     #[prost(message, optional, tag = "10")]
     pub trace: Option<OrchestrationTraceContext>,
-    /// The [`LockWay`] on which its lock requests begin. Set by the leader, from edition 4 on.
-    #[prost(enumeration = "LockWay", tag = "11")]
+    /// The [`LockRoute`] on which its lock requests begin. Set by the leader, from edition 4 on.
+    #[prost(enumeration = "LockRoute", tag = "11")]
     pub lock_way: i32,
     /// Its sub-orchestrations may replace any finished instance with their id. From edition 5.
     #[prost(bool, tag = "200")]

@@ -32,16 +32,16 @@ pub fn children(
     let Some(row) = tx.kept::<InstanceRow>(&keys::instance(id))? else { return Ok(Vec::new()) };
     let after =
         after.map(|step| TaskKey { by: LogId { term: step.term, index: step.index }, ordinal: step.ordinal });
-    let page = |room: u8, number: u64, key: fn(u64, TaskKey) -> Key| {
-        let all = Range::all(keys::of(room, number), limit);
+    let page = |table: u8, number: u64, key: fn(u64, TaskKey) -> Key| {
+        let all = Range::all(keys::of(table, number), limit);
         let from = after.map_or_else(|| all.from.clone(), |task| key(number, task).next());
         tx.range(&Range { from, ..all })
     };
     let earlier = page(keys::EARLIER_CHILD, row.family, keys::earlier_child)?;
     let present = page(keys::CHILD, row.number, keys::child)?;
     let child = |row: ChildRow| {
-        let is_there = row.standing() != ChildStatus::Removed;
-        Child { instance: if is_there { row.child } else { String::new() }, step: row.parent }
+        let exists = row.standing() != ChildStatus::Removed;
+        Child { instance: if exists { row.child } else { String::new() }, step: row.parent }
     };
     Ok(earlier.iter().chain(&present).take(limit).map(|(_, bytes)| child(decode(bytes))).collect())
 }

@@ -157,17 +157,17 @@ pub(crate) struct Everything<'a> {
 
 fn instance(key: &Key, bytes: &Bytes) -> Option<Instance> {
     let id = std::str::from_utf8(key.as_bytes().get(1..)?).ok()?;
-    (key.room() == keys::INSTANCE)
+    (key.table() == keys::INSTANCE)
         .then(|| Instance::from_row(InstanceId::trusted(id), decode::<InstanceRow>(bytes).into()))
 }
 
 impl Everything<'_> {
-    pub(crate) fn room(&self, builder: KeyBuilder) -> impl Iterator<Item = (&Key, &Bytes)> {
+    pub(crate) fn table_rows(&self, builder: KeyBuilder) -> impl Iterator<Item = (&Key, &Bytes)> {
         self.rows.between(&builder.clone().key(), &builder.end())
     }
 
     fn instances(&self) -> impl Iterator<Item = Instance> {
-        self.room(KeyBuilder::room(keys::INSTANCE)).filter_map(|(key, bytes)| instance(key, bytes))
+        self.table_rows(KeyBuilder::table(keys::INSTANCE)).filter_map(|(key, bytes)| instance(key, bytes))
     }
 
     pub(crate) fn meta(&self) -> MetaRow {
@@ -184,7 +184,7 @@ impl Everything<'_> {
     }
 
     fn history(&self, row: &InstanceRow) -> Vec<HistoryEvent> {
-        let chunks = self.room(keys::of(keys::HISTORY, row.number));
+        let chunks = self.table_rows(keys::of(keys::HISTORY, row.number));
         let events = chunks.flat_map(|(_, chunk)| read_chunk(chunk).unwrap_or_default());
         events.filter_map(|(_, event)| HistoryEvent::decode(event).ok()).collect()
     }
@@ -192,7 +192,7 @@ impl Everything<'_> {
     fn waiting(&self, row: &InstanceRow) -> Vec<InboxItem> {
         // What an ended instance left behind waits for a sweep, not for a turn.
         let Some(head) = row.inbox else { return Vec::new() };
-        let chunks = self.room(keys::of(keys::INBOX, row.life));
+        let chunks = self.table_rows(keys::of(keys::INBOX, row.life));
         let items = chunks.flat_map(|(_, chunk)| decode::<QueueChunk>(chunk).items);
         items.skip(usize::try_from(head.skip()).unwrap_or(0)).map(InboxItem::read).collect()
     }
@@ -214,7 +214,7 @@ pub(crate) fn unless(
 }
 
 fn digest_matches_rows(all: &Everything) -> Option<Violation> {
-    let rows = all.rows.iter().filter(|(key, _)| key.room() != keys::META);
+    let rows = all.rows.iter().filter(|(key, _)| key.table() != keys::META);
     let sum = rows.fold(0_u64, |sum, (key, value)| sum.wrapping_add(row_digest(key, value)));
     let kept = all.meta().digest;
     unless(sum == kept, Violation::DigestMatchesRows, || format!("kept {kept:#x}, rows {sum:#x}"))
@@ -246,13 +246,13 @@ fn numbers_are_unique(all: &Everything) -> Option<Violation> {
 }
 
 fn timers_are_two_rows(all: &Everything) -> Option<Violation> {
-    let due = all.room(KeyBuilder::room(keys::TIMER_DUE)).map(|(_, bytes)| {
+    let due = all.table_rows(KeyBuilder::table(keys::TIMER_DUE)).map(|(_, bytes)| {
         let row: DueRow = decode(bytes);
         keys::timer(row.number, row.task())
     });
     let lost = due.into_iter().find(|key| !all.has(key));
-    let found = all.room(KeyBuilder::room(keys::TIMER)).count();
-    let armed = all.room(KeyBuilder::room(keys::TIMER_DUE)).count();
+    let found = all.table_rows(KeyBuilder::table(keys::TIMER)).count();
+    let armed = all.table_rows(KeyBuilder::table(keys::TIMER_DUE)).count();
     unless(lost.is_none() && found == armed, Violation::TimersAreTwoRows, || {
         format!("{armed} by due time, {found} by execution, lost {lost:?}")
     })
@@ -260,14 +260,15 @@ fn timers_are_two_rows(all: &Everything) -> Option<Violation> {
 
 fn outbox_until_acknowledged(all: &Everything) -> Option<Violation> {
     let mut expected = BTreeSet::new();
-    for (key, bytes) in all.room(KeyBuilder::room(keys::OUTBOX_CURSOR)) {
+    for (key, bytes) in all.table_rows(KeyBuilder::table(keys::OUTBOX_CURSOR)) {
         let to =
             key.as_bytes().get(1..).and_then(|to| to.first_chunk()).map_or(0, |to| u32::from_be_bytes(*to));
         let cursor: OutboxCursor = decode(bytes);
         let kept = cursor.acknowledged + 1..=cursor.last;
         expected.extend(kept.map(|sequence| keys::outbox(crate::id::PartitionId(to), sequence)));
     }
-    let kept: BTreeSet<Key> = all.room(KeyBuilder::room(keys::OUTBOX)).map(|(key, _)| key.clone()).collect();
+    let kept: BTreeSet<Key> =
+        all.table_rows(KeyBuilder::table(keys::OUTBOX)).map(|(key, _)| key.clone()).collect();
     let odd = kept.symmetric_difference(&expected).next();
     unless(odd.is_none(), Violation::OutboxUntilAcknowledged, || format!("{odd:?}"))
 }
@@ -276,7 +277,7 @@ fn finished_lists_ended(all: &Everything) -> Option<Violation> {
     let ended = all.instances().filter_map(|i| Some(keys::finished(i.status().ended_at()?, &i.id)));
     let expected: BTreeSet<Key> = ended.collect();
     let kept: BTreeSet<Key> =
-        all.room(KeyBuilder::room(keys::FINISHED)).map(|(key, _)| key.clone()).collect();
+        all.table_rows(KeyBuilder::table(keys::FINISHED)).map(|(key, _)| key.clone()).collect();
     let odd = kept.symmetric_difference(&expected).next();
     unless(odd.is_none(), Violation::FinishedListsEnded, || format!("{odd:?}"))
 }
@@ -287,7 +288,8 @@ fn lists_match_statuses(all: &Everything) -> Option<Violation> {
         Some(keys::listed(list.number(), &i.id))
     });
     let expected: BTreeSet<Key> = listed.collect();
-    let kept: BTreeSet<Key> = all.room(KeyBuilder::room(keys::LISTED)).map(|(key, _)| key.clone()).collect();
+    let kept: BTreeSet<Key> =
+        all.table_rows(KeyBuilder::table(keys::LISTED)).map(|(key, _)| key.clone()).collect();
     let odd = kept.symmetric_difference(&expected).next();
     unless(odd.is_none(), Violation::ListsMatchStatuses, || format!("{odd:?}"))
 }
@@ -296,7 +298,7 @@ fn terminations_are_found(all: &Everything) -> Option<Violation> {
     let waits = |instance: &Instance| matches!(instance.status(), Status::Terminating(_));
     let expected: BTreeSet<Key> = all.instances().filter(waits).map(|i| keys::termination(&i.id)).collect();
     let kept: BTreeSet<Key> =
-        all.room(KeyBuilder::room(keys::TERMINATION)).map(|(key, _)| key.clone()).collect();
+        all.table_rows(KeyBuilder::table(keys::TERMINATION)).map(|(key, _)| key.clone()).collect();
     let odd = kept.symmetric_difference(&expected).next();
     unless(odd.is_none(), Violation::TerminationsAreFound, || format!("{odd:?}"))
 }
@@ -304,20 +306,20 @@ fn terminations_are_found(all: &Everything) -> Option<Violation> {
 fn history_is_whole(all: &Everything, instance: &Instance) -> Option<Violation> {
     let head = instance.row.history.unwrap_or_default();
     let chunks: Vec<&Bytes> =
-        all.room(keys::of(keys::HISTORY, instance.row.number)).map(|(_, chunk)| chunk).collect();
+        all.table_rows(keys::of(keys::HISTORY, instance.row.number)).map(|(_, chunk)| chunk).collect();
     let bytes: usize = chunks.iter().map(|chunk| chunk.len()).sum();
     let events: usize = chunks.iter().map(|chunk| read_chunk(chunk).map_or(0, |events| events.len())).sum();
     let found = (chunks.len(), events, bytes);
-    let said =
+    let recorded =
         (usize::try_from(head.chunks()), usize::try_from(head.events()), usize::try_from(head.bytes()));
-    unless(said == (Ok(found.0), Ok(found.1), Ok(found.2)), Violation::HistoryIsWhole, || {
+    unless(recorded == (Ok(found.0), Ok(found.1), Ok(found.2)), Violation::HistoryIsWhole, || {
         format!("{}: {head:?}, found {found:?}", instance.id)
     })
 }
 
 fn inbox_is_whole(all: &Everything, instance: &Instance) -> Option<Violation> {
     let head = instance.row.inbox.unwrap_or_default();
-    let rows = all.room(keys::of(keys::INBOX, instance.row.life));
+    let rows = all.table_rows(keys::of(keys::INBOX, instance.row.life));
     let found: Vec<Key> = rows.map(|(key, _)| key.clone()).collect();
     let expected: Vec<Key> = head.chunks().map(|chunk| keys::inbox(instance.row.life, chunk)).collect();
     let items = all.waiting(&instance.row).len();
@@ -381,15 +383,15 @@ fn one_start_per_execution(all: &Everything, instance: &Instance) -> Option<Viol
 
 fn open_tasks_are_counted(all: &Everything, instance: &Instance) -> Option<Violation> {
     let row = &instance.row;
-    let count = |room| all.room(keys::of(room, row.number)).count();
+    let count = |table| all.table_rows(keys::of(table, row.number)).count();
     let children: Vec<ChildRow> =
-        all.room(keys::of(keys::CHILD, row.number)).map(|(_, bytes)| decode(bytes)).collect();
+        all.table_rows(keys::of(keys::CHILD, row.number)).map(|(_, bytes)| decode(bytes)).collect();
     let open = children.iter().filter(|child| child.standing() == ChildStatus::Open).count();
     let found = [count(keys::ACTIVITY), count(keys::TIMER), open, children.len()];
-    let said = [row.open_activities, row.open_timers, row.open_children, row.children];
-    let same = said.iter().zip(found).all(|(said, found)| usize::try_from(*said) == Ok(found));
+    let recorded = [row.open_activities, row.open_timers, row.open_children, row.children];
+    let same = recorded.iter().zip(found).all(|(recorded, found)| usize::try_from(*recorded) == Ok(found));
     unless(same || instance.is_ended(), Violation::OpenTasksAreCounted, || {
-        format!("{}: says {said:?}, found {found:?}", instance.id)
+        format!("{}: says {recorded:?}, found {found:?}", instance.id)
     })
 }
 

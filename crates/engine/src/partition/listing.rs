@@ -86,8 +86,8 @@ fn ids(
 ) -> Loaded<(Vec<InstanceId>, bool)> {
     let mut found = BTreeSet::new();
     for listed in lists {
-        let room = KeyBuilder::room(keys::LISTED).byte(listed.number()).text(&filter.prefix);
-        let all = Range::all(room, rows + 1);
+        let prefix = KeyBuilder::table(keys::LISTED).byte(listed.number()).text(&filter.prefix);
+        let all = Range::all(prefix, rows + 1);
         let from = after.map_or_else(
             || all.from.clone(),
             |after| keys::listed(listed.number(), after).next().max(all.from.clone()),

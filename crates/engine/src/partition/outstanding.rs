@@ -30,7 +30,7 @@ const PAGE_CHUNKS: usize = 16;
 /// Where the next page begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cursor {
-    room: WorkTable,
+    table: WorkTable,
     from: Option<Key>,
 }
 
@@ -50,7 +50,7 @@ enum WorkTable {
 
 impl Cursor {
     /// The first page.
-    pub const START: Self = Self { room: WorkTable::Turns, from: None };
+    pub const START: Self = Self { table: WorkTable::Turns, from: None };
 }
 
 impl Default for Cursor {
@@ -101,12 +101,12 @@ impl WorkTable {
 /// One page of unfinished effects, and where the next begins.
 pub fn outstanding(rows: &WorkingSet, cursor: Cursor) -> Result<(Effects, Option<Cursor>), Needs> {
     let tx = Transaction::new(rows);
-    let Cursor { room, from } = cursor;
-    let all = Range::all(KeyBuilder::room(room.tag()), room.limit());
+    let Cursor { table, from } = cursor;
+    let all = Range::all(KeyBuilder::table(table.tag()), table.limit());
     let range = Range { from: from.unwrap_or(all.from), ..all };
     let page = tx.range(&range)?;
     let mut effects = Effects::none();
-    let resume = match room {
+    let resume = match table {
         WorkTable::Turns => turns(&tx, &page, &mut effects)?,
         WorkTable::Batches => batches(&tx, &page, &mut effects)?,
         WorkTable::Activities
@@ -117,16 +117,16 @@ pub fn outstanding(rows: &WorkingSet, cursor: Cursor) -> Result<(Effects, Option
         | WorkTable::Terminations
         | WorkTable::Sweeps => {
             page.iter()
-                .filter_map(|(key, bytes)| rebuild(room, key, bytes))
+                .filter_map(|(key, bytes)| rebuild(table, key, bytes))
                 .for_each(|effect| effects.push(effect));
             page.last().map(|(key, _)| key.next())
         }
     };
-    let first_only = matches!(room, WorkTable::Timers | WorkTable::Scheduled | WorkTable::IdlePayloads);
+    let first_only = matches!(table, WorkTable::Timers | WorkTable::Scheduled | WorkTable::IdlePayloads);
     let more = page.len() >= range.limit && !first_only;
     let next = match resume.filter(|_| more) {
-        Some(from) => Some(Cursor { room, from: Some(from) }),
-        None => room.next().map(|room| Cursor { room, from: None }),
+        Some(from) => Some(Cursor { table, from: Some(from) }),
+        None => table.next().map(|table| Cursor { table, from: None }),
     };
     Ok((effects, next))
 }
@@ -158,7 +158,7 @@ fn batches(tx: &Transaction, page: &[(Key, Bytes)], effects: &mut Effects) -> Lo
     for id in ids {
         let Some(row) = tx.get::<EntityRow>(&keys::entity(&id))? else { continue };
         let entity = Entity { id, row };
-        if entity.goes_on() {
+        if entity.is_scanning() {
             let entity = entity.id.as_str().to_owned();
             effects.push(Effect::follow_up(Command::AdvanceEntity(AdvanceEntity { entity })));
         } else if entity.has_batch() {
@@ -178,13 +178,13 @@ fn owners(page: &[(Key, Bytes)]) -> (Vec<String>, Option<Key>) {
             owners.push(chunk.owner);
         }
         // Skip the rest of this queue.
-        resume = number(key).map(|number| keys::of(key.room(), number).end());
+        resume = number(key).map(|number| keys::of(key.table(), number).end());
     }
     (owners, resume)
 }
 
-fn rebuild(room: WorkTable, key: &Key, bytes: &Bytes) -> Option<Effect> {
-    match room {
+fn rebuild(table: WorkTable, key: &Key, bytes: &Bytes) -> Option<Effect> {
+    match table {
         WorkTable::Turns | WorkTable::Batches => None,
         WorkTable::Activities => Some(decode::<ActivityRow>(bytes).offer(keys::task_of(key)?)),
         WorkTable::Timers => Some(Effect::WakeAt(decode::<DueRow>(bytes).due.into())),
@@ -226,7 +226,7 @@ pub(crate) fn outbox_page(
     }
     let to_end = Range {
         from: keys::outbox(to, after + 1),
-        to: KeyBuilder::room(keys::OUTBOX).small(to.0).end(),
+        to: KeyBuilder::table(keys::OUTBOX).small(to.0).end(),
         limit,
     };
     let page = tx.range(&to_end)?;

@@ -45,7 +45,7 @@ fn hash_of(key: &Key) -> Option<PayloadHash> {
 }
 
 fn payloads<'a>(all: &'a Everything) -> impl Iterator<Item = (PayloadHash, PayloadRow)> + use<'a> {
-    let rows = all.room(KeyBuilder::room(keys::PAYLOAD));
+    let rows = all.table_rows(KeyBuilder::table(keys::PAYLOAD));
     rows.filter_map(|(key, bytes)| Some((hash_of(key)?, decode(bytes))))
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn payloads_are_counted(all: &Everything) -> Option<Violation> {
 
 pub(crate) fn payloads_are_whole(all: &Everything) -> Option<Violation> {
     let mut found: BTreeMap<PayloadHash, Vec<usize>> = BTreeMap::new();
-    for (key, bytes) in all.room(KeyBuilder::room(keys::PAYLOAD_PART)) {
+    for (key, bytes) in all.table_rows(KeyBuilder::table(keys::PAYLOAD_PART)) {
         found.entry(hash_of(key)?).or_default().push(bytes.len());
     }
     for (hash, row) in payloads(all) {
@@ -92,7 +92,7 @@ pub(crate) fn payloads_are_whole(all: &Everything) -> Option<Violation> {
 pub(crate) fn idle_payloads_are_found(all: &Everything) -> Option<Violation> {
     let idle = payloads(all).filter(|(_, row)| row.is_idle());
     let expected: BTreeSet<Key> = idle.map(|(hash, row)| keys::payload_idle(row.until(), hash)).collect();
-    let rows = all.room(KeyBuilder::room(keys::PAYLOAD_IDLE));
+    let rows = all.table_rows(KeyBuilder::table(keys::PAYLOAD_IDLE));
     let listed: BTreeSet<Key> = rows.map(|(key, _)| key.clone()).collect();
     let odd = listed.symmetric_difference(&expected).next();
     unless(odd.is_none(), Violation::IdlePayloadsAreFound, || format!("{odd:?}"))

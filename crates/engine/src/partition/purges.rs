@@ -39,7 +39,7 @@ impl Row for PurgeRecord {}
 
 /// Sorts the newest record first.
 fn key(number: u64) -> Key {
-    KeyBuilder::room(PURGE).number(u64::MAX - number).key()
+    KeyBuilder::table(PURGE).number(u64::MAX - number).key()
 }
 
 impl State<'_> {
@@ -69,7 +69,7 @@ impl State<'_> {
 /// Up to `limit` records, newest first, optionally of one id.
 pub fn list(rows: &WorkingSet, instance: Option<&str>, limit: usize) -> Result<Vec<PurgeRecord>, Needs> {
     let scanned = if instance.is_some() { usize::MAX } else { limit };
-    let page = Transaction::new(rows).range(&Range::all(KeyBuilder::room(PURGE), scanned))?;
+    let page = Transaction::new(rows).range(&Range::all(KeyBuilder::table(PURGE), scanned))?;
     let records = page.iter().map(|(_, bytes)| decode::<PurgeRecord>(bytes));
     Ok(records.filter(|record| instance.is_none_or(|id| id == record.instance)).take(limit).collect())
 }

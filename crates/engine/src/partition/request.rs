@@ -38,7 +38,7 @@ impl RequestId {
         self.source.strip_prefix("key:")?.split_once(' ').map(|(_, reason)| reason)
     }
 
-    pub(crate) fn is_of_gateway(&self) -> bool {
+    pub(crate) fn is_from_gateway(&self) -> bool {
         self.counter > 0
     }
 }
@@ -64,7 +64,7 @@ impl Command {
         } else {
             return None;
         };
-        let has_key = !request.as_ref()?.is_of_gateway();
+        let has_key = !request.as_ref()?.is_from_gateway();
         let input = input.as_deref().unwrap_or_default();
         has_key.then(|| fmix64(fnv1a64(name.as_bytes())) ^ fnv1a64(input.as_bytes()))
     }

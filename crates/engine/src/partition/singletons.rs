@@ -70,7 +70,7 @@ impl Singleton {
 }
 
 fn key(name: &str) -> Key {
-    KeyBuilder::room(SINGLETON).text(name).key()
+    KeyBuilder::table(SINGLETON).text(name).key()
 }
 
 pub(crate) fn hold(state: &mut State, command: &HoldSingleton) -> Loaded<Reply> {

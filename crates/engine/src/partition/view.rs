@@ -22,7 +22,7 @@ use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
 use crate::partition::state::payloads::{self, PayloadRow, put_in_place};
-use crate::partition::state::queue::Look;
+use crate::partition::state::queue::ScanControl;
 use crate::partition::state::status::{Status, StatusName};
 use crate::partition::state::values::{Value, ValueRow};
 pub use crate::partition::waiting::*;
@@ -290,8 +290,8 @@ pub fn turn_within(
     let follows = row.started_at.map(Timestamp::from);
     let started_at = follows.map_or(now, |last| now.max(last.plus(std::time::Duration::from_micros(1))));
     let inline = if past_bytes > budget.history { 0 } else { past_bytes };
-    let room = budget.item.saturating_sub(inline + ENVELOPE_BYTES).min(budget.events);
-    let (delivered, new_events) = new_events(&tx, &instance, started_at, room)?;
+    let remaining = budget.item.saturating_sub(inline + ENVELOPE_BYTES).min(budget.events);
+    let (delivered, new_events) = new_events(&tx, &instance, started_at, remaining)?;
     let bytes = past_bytes + new_events.iter().map(Bytes::len).sum::<usize>();
     Ok(Some(Turn {
         instance: instance.id,
@@ -322,20 +322,20 @@ pub fn turn_bytes(rows: &WorkingSet, instance: &InstanceId, enough: usize) -> Re
         return Ok(Some(0));
     }
     let (_, mut bytes) = past(&tx, &instance.row, 0)?;
-    instance.inbox_queue().look(&tx, instance.row.inbox, |item| {
+    instance.inbox_queue().scan(&tx, instance.row.inbox, |item| {
         bytes = bytes.saturating_add(whole_bytes(&InboxItem::read(item).event));
-        if bytes < enough { Look::Further } else { Look::Enough }
+        if bytes < enough { ScanControl::Further } else { ScanControl::Enough }
     })?;
     Ok(Some(bytes))
 }
 
-/// `OrchestratorStarted`, then the waiting events that fit into `room` bytes, at least one. Also returns how many
+/// `OrchestratorStarted`, then the waiting events that fit into `remaining` bytes, at least one. Also returns how many
 /// inbox items they cover: events of older executions are counted and left out.
 fn new_events(
     tx: &Transaction,
     instance: &Instance,
     started_at: Timestamp,
-    room: usize,
+    remaining: usize,
 ) -> Loaded<(u32, Vec<Bytes>)> {
     let mut delivered = 0_u32;
     let mut started = Vec::with_capacity(32);
@@ -343,11 +343,11 @@ fn new_events(
     let mut events = Vec::with_capacity(4);
     events.push(Bytes::from(started));
     let (mut bytes, mut has_references) = (0, false);
-    instance.inbox_queue().look(tx, instance.row.inbox, |item| {
+    instance.inbox_queue().scan(tx, instance.row.inbox, |item| {
         let item = InboxItem::read(item);
         bytes = whole_bytes(&item.event).saturating_add(bytes + 8);
-        if bytes > room && delivered > 0 {
-            return Look::Enough;
+        if bytes > remaining && delivered > 0 {
+            return ScanControl::Enough;
         }
         delivered += 1;
         let next = item.goes_with_others();
@@ -404,12 +404,12 @@ pub fn instance(
     let instance = Instance::from_row(id.clone(), row);
     let ended = instance.is_ended();
     let wanted = |value: &Value| {
-        let asked = match value {
+        let requested = match value {
             Value::Input => with_values,
             Value::Output => with_values && ended,
             Value::CustomStatus | Value::Failure => true,
         };
-        asked && instance.row.has_value(*value)
+        requested && instance.row.has_value(*value)
     };
     let values: Vec<Value> = Value::ALL.into_iter().filter(wanted).collect();
     tx.want(values.iter().map(|value| instance.row.value_key(*value)))?;
@@ -469,7 +469,7 @@ pub fn instances(
     if let Some(lists) = filter.lists() {
         return listing::instances(&tx, filter, &lists, after, limit);
     }
-    let all = Range::all(KeyBuilder::room(keys::INSTANCE).text(&filter.prefix), limits::CASCADE_ROWS_MAX);
+    let all = Range::all(KeyBuilder::table(keys::INSTANCE).text(&filter.prefix), limits::CASCADE_ROWS_MAX);
     let from =
         after.map_or_else(|| all.from.clone(), |after| keys::instance(after).next().max(all.from.clone()));
     let page = tx.range(&Range { from, ..all })?;
@@ -499,10 +499,10 @@ pub fn finished(
     limit: usize,
 ) -> Result<Vec<Finished>, Needs> {
     let tx = Transaction::new(rows);
-    let room = KeyBuilder::room(keys::FINISHED);
-    let begin = room.clone().time(from).key();
+    let prefix = KeyBuilder::table(keys::FINISHED);
+    let begin = prefix.clone().time(from).key();
     let from = after.map_or(begin.clone(), |(at, id)| keys::finished(at, id).next().max(begin));
-    let page = tx.range(&Range { from, to: room.time(to).key(), limit })?;
+    let page = tx.range(&Range { from, to: prefix.time(to).key(), limit })?;
     let entry = |(_, bytes): &(Key, Bytes)| {
         let row: FinishedRow = decode(bytes);
         let status = StatusName::from_wire(row.status)?;
@@ -587,7 +587,7 @@ pub fn payloads(
     after: Option<PayloadHash>,
     limit: usize,
 ) -> Result<Vec<PayloadView>, Needs> {
-    let all = Range::all(KeyBuilder::room(keys::PAYLOAD), limit);
+    let all = Range::all(KeyBuilder::table(keys::PAYLOAD), limit);
     let from = after.map_or_else(|| all.from.clone(), |after| keys::payload(after).next());
     let page = Transaction::new(rows).range(&Range { from, ..all })?;
     let view = |(key, bytes): &(Key, Bytes)| {
@@ -603,7 +603,7 @@ pub fn counts(rows: &WorkingSet) -> Result<Counts, Needs> {
     let meta: Cached<MetaRow> = Transaction::new(rows).kept(&keys::meta())?.unwrap_or_default();
     let mut counts = meta.counts.unwrap_or_default();
     let by_status = StatusName::ALL.into_iter().map(|status| (status, *counts.of(status))).collect();
-    let locked = Transaction::new(rows).range(&Range::all(KeyBuilder::room(keys::LOCKED), 1))?;
+    let locked = Transaction::new(rows).range(&Range::all(KeyBuilder::table(keys::LOCKED), 1))?;
     Ok(Counts {
         by_status,
         stuck: counts.stuck,

@@ -70,8 +70,8 @@ impl Waiting {
 /// Activities without a result and timers that have not fired, each up to a limit.
 pub fn open_work(rows: &WorkingSet, limit: usize) -> Result<OpenWork, Needs> {
     let tx = Transaction::new(rows);
-    let count = |room| {
-        let found = tx.range(&Range::all(KeyBuilder::room(room), limit))?;
+    let count = |table| {
+        let found = tx.range(&Range::all(KeyBuilder::table(table), limit))?;
         Ok(u64::try_from(found.len()).unwrap_or(u64::MAX))
     };
     Ok(OpenWork { activities: count(keys::ACTIVITY)?, timers: count(keys::TIMER)? })

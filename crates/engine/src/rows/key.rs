@@ -118,7 +118,7 @@ impl Key {
     }
 
     /// The table's tag; 0 for the empty key, which no row has.
-    pub(crate) fn room(&self) -> u8 {
+    pub(crate) fn table(&self) -> u8 {
         self.as_bytes().first().copied().unwrap_or(0)
     }
 }
@@ -173,7 +173,7 @@ enum Parts {
 
 impl KeyBuilder {
     #[inline]
-    pub(crate) fn room(tag: u8) -> Self {
+    pub(crate) fn table(tag: u8) -> Self {
         Self::of(&[tag])
     }
 
@@ -312,15 +312,15 @@ mod tests {
 
     #[test]
     fn keys_sort_by_their_parts() {
-        let at = |seconds, nanos| KeyBuilder::room(9).time(Timestamp::new(seconds, nanos)).key();
+        let at = |seconds, nanos| KeyBuilder::table(9).time(Timestamp::new(seconds, nanos)).key();
         assert!(at(-5, 0) < at(0, 0) && at(0, 0) < at(0, 1) && at(0, 999_999_999) < at(1, 0));
-        let number = |n| KeyBuilder::room(9).number(n).key();
+        let number = |n| KeyBuilder::table(9).number(n).key();
         assert!(number(255) < number(256));
     }
 
     #[test]
     fn inline_and_heap_keys_compare_alike() {
-        let of = |length: usize| KeyBuilder::room(9).text(&"k".repeat(length)).key();
+        let of = |length: usize| KeyBuilder::table(9).text(&"k".repeat(length)).key();
         for length in SHORT_BYTES_MAX - 3..SHORT_BYTES_MAX + 3 {
             let key = of(length);
             assert_eq!(key.as_bytes().len(), length + 1);
@@ -334,7 +334,7 @@ mod tests {
         let texts = ["", "\0", "\0\0", "a", "a\0", "a\0b", "ab", "abcdefgh", "abcdefgh\0", "abcdefgi", "b"];
         let long = |last: char| format!("{}{last}", "k".repeat(SHORT_BYTES_MAX - 2));
         let texts: Vec<String> = texts.map(str::to_owned).into_iter().chain([long('a'), long('b')]).collect();
-        let key = |text: &String| KeyBuilder::room(9).text(text).key();
+        let key = |text: &String| KeyBuilder::table(9).text(text).key();
         for left in &texts {
             for right in &texts {
                 assert_eq!(
@@ -349,7 +349,7 @@ mod tests {
 
     #[test]
     fn the_end_of_a_prefix_is_after_every_key_with_it() {
-        let prefix = KeyBuilder::room(9).byte(255);
+        let prefix = KeyBuilder::table(9).byte(255);
         assert!(prefix.clone().number(u64::MAX).key() < prefix.end());
     }
 }

@@ -207,7 +207,7 @@ mod tests {
     use crate::rows::KeyBuilder;
 
     fn key(number: u64) -> Key {
-        KeyBuilder::room(9)
+        KeyBuilder::table(9)
             .number(number)
             .text(if number.is_multiple_of(7) { "long" } else { "" }.repeat(12).as_str())
             .key()

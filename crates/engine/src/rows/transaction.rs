@@ -162,10 +162,10 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    /// Whether any row has new bytes of which `is_meant` is true. Skips plain values ([`Row::plain_len`]).
-    pub(crate) fn has_new(&self, is_meant: impl Fn(&Key, &[u8]) -> bool) -> bool {
+    /// Whether any row has new bytes of which `is_match` is true. Skips plain values ([`Row::plain_len`]).
+    pub(crate) fn has_new(&self, is_match: impl Fn(&Key, &[u8]) -> bool) -> bool {
         self.changes.iter().any(|(_, key, value)| {
-            value.as_ref().and_then(Value::eager_bytes).is_some_and(|bytes| is_meant(key, bytes))
+            value.as_ref().and_then(Value::eager_bytes).is_some_and(|bytes| is_match(key, bytes))
         })
     }
 

@@ -314,7 +314,7 @@ mod tests {
     #[test]
     fn eviction_takes_the_least_recently_written_rows() {
         const CELL_BYTES: usize = CELL_OVERHEAD_BYTES + 1;
-        let key = |table| KeyBuilder::room(table).key();
+        let key = |table| KeyBuilder::table(table).key();
         for bytes_max in 0..7 * CELL_BYTES {
             let mut rows = WorkingSet::new();
             for table in [2, 7, 8, 3, 1, 5, 9, 2, 3, 3] {
@@ -324,7 +324,7 @@ mod tests {
             let count = (bytes_max - bytes_max / 8) / CELL_BYTES;
             let mut newest: Vec<u8> = [3, 2, 9, 5, 1, 8, 7].into_iter().take(count).collect();
             newest.sort_unstable();
-            assert_eq!(rows.iter().map(|(key, _)| key.room()).collect::<Vec<_>>(), newest, "{bytes_max}");
+            assert_eq!(rows.iter().map(|(key, _)| key.table()).collect::<Vec<_>>(), newest, "{bytes_max}");
             assert_eq!(rows.bytes(), count * CELL_BYTES);
         }
     }

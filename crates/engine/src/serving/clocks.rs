@@ -26,8 +26,8 @@ impl Clocks {
     ///
     /// Delays are often asymmetric, so a slow reply moves the estimate only as far as it
     /// contradicts it. Without an estimate, the earliest possible time is used.
-    pub fn heard(&mut self, from: NodeId, (asked, now): (Duration, Duration), wall: Duration) {
-        let (earliest, took) = (wall.saturating_sub(now), now.saturating_sub(asked));
+    pub fn record_sample(&mut self, from: NodeId, (sent_at, now): (Duration, Duration), wall: Duration) {
+        let (earliest, took) = (wall.saturating_sub(now), now.saturating_sub(sent_at));
         let began = match self.0.get(&from) {
             _ if took <= PROMPT => earliest + took / 2,
             Some((known, _)) => (*known).clamp(earliest, earliest + took),
@@ -77,7 +77,7 @@ mod tests {
         let at = Duration::from_secs(100);
         let mut clocks = Clocks::default();
         for (node, wall) in (2..).zip(others) {
-            clocks.heard(NodeId(node), (at, at), Duration::from_secs(*wall));
+            clocks.record_sample(NodeId(node), (at, at), Duration::from_secs(*wall));
         }
         let own = Duration::from_secs(own) - at;
         let began = clocks.began((NodeId(1), own), &(1..=seeds).map(NodeId).collect(), at)?;
@@ -99,28 +99,28 @@ mod tests {
         assert_eq!(time(3, now, &[now + HOUR]), Some(now));
         assert_eq!(time(3, now, &[now + HOUR, now - HOUR]), Some(now - HOUR));
         assert_eq!(time(5, now, &[now]), None);
-        assert_eq!(time(1, now, &[]), None, "a node alone goes by its own");
+        assert_eq!(time(1, now, &[]), None, "a single node uses its own clock");
     }
 
     #[test]
     fn asymmetric_delays_do_not_move_a_correct_clock() {
         let (mut clocks, at) = (Clocks::default(), Duration::from_secs);
-        let mut hear = |asked, wall, now| {
-            (2..=3).for_each(|seed| clocks.heard(NodeId(seed), (at(asked), at(now)), at(wall)));
+        let mut receive = |sent_at, wall, now| {
+            (2..=3).for_each(|seed| clocks.record_sample(NodeId(seed), (at(sent_at), at(now)), at(wall)));
             clocks.began((NodeId(1), at(HOUR)), &(1..=3).map(NodeId).collect(), at(now))
         };
-        assert_eq!(hear(0, HOUR + 20, 20), Some(at(HOUR)), "the first question was slow");
-        assert_eq!(hear(30, HOUR + 30, 30), Some(at(HOUR)));
-        assert_eq!(hear(40, HOUR + 60, 60), Some(at(HOUR)), "timers would fire ten seconds early");
-        assert_eq!(hear(70, HOUR + 70, 90), Some(at(HOUR)), "the answer was slow");
-        assert_eq!(hear(100, 2 * HOUR + 120, 120), Some(at(2 * HOUR)), "their clocks were set");
+        assert_eq!(receive(0, HOUR + 20, 20), Some(at(HOUR)), "the first request was slow");
+        assert_eq!(receive(30, HOUR + 30, 30), Some(at(HOUR)));
+        assert_eq!(receive(40, HOUR + 60, 60), Some(at(HOUR)), "timers would fire ten seconds early");
+        assert_eq!(receive(70, HOUR + 70, 90), Some(at(HOUR)), "the answer was slow");
+        assert_eq!(receive(100, 2 * HOUR + 120, 120), Some(at(2 * HOUR)), "their clocks were set");
     }
 
     #[test]
     fn a_sole_seed_node_does_not_advance_another_nodes_clock() {
         let time = |own: u64, seed: u64| {
             let (mut clocks, at) = (Clocks::default(), Duration::ZERO);
-            clocks.heard(NodeId(1), (at, at), Duration::from_secs(seed));
+            clocks.record_sample(NodeId(1), (at, at), Duration::from_secs(seed));
             clocks
                 .began((NodeId(2), Duration::from_secs(own)), &[NodeId(1)].into(), at)
                 .map(|it| it.as_secs())

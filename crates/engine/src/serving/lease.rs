@@ -27,12 +27,12 @@ pub struct Lease {
 
 /// The outcome of a grant.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Heard {
+pub enum GrantOutcome {
     /// The node may serve until then.
     Until(Duration),
     /// Lineages have ended of which this node may have replicas, so the grant is ignored. Drop those replicas and call
     /// [`Lease::adopt`]; the next grant then counts.
-    News(Lineages),
+    LineagesEnded(Lineages),
 }
 
 impl Lease {
@@ -61,8 +61,8 @@ impl Lease {
 
     /// The seed nodes without a valid grant at `now`.
     pub fn missing(&self, now: Duration) -> impl Iterator<Item = NodeId> {
-        let lets = move |seed: &&NodeId| self.granted.get(seed).is_some_and(|until| *until > now);
-        self.seeds.iter().filter(move |seed| !lets(seed)).copied()
+        let has_granted = move |seed: &&NodeId| self.granted.get(seed).is_some_and(|until| *until > now);
+        self.seeds.iter().filter(move |seed| !has_granted(seed)).copied()
     }
 
     /// The lease's expiry time; zero if there is no lease.
@@ -75,22 +75,22 @@ impl Lease {
         self.lineages.mark()
     }
 
-    /// Records a seed node's grant, requested at `asked`. `margin` is how far the local clock may fall behind during
+    /// Records a seed node's grant, requested at `sent_at`. `margin` is how far the local clock may fall behind during
     /// the lease.
     pub fn granted(
         &mut self,
         seed: NodeId,
-        (asked, now): (Duration, Duration),
+        (sent_at, now): (Duration, Duration),
         grant: &Grant,
         margin: Duration,
-    ) -> Heard {
-        let news = self.lineages.news_in(&grant.lineages.iter().chain(self.fences.iter()).collect());
-        if !news.is_empty() && !mutants::active(mutants::NODE_LEASE_BEFORE_ITS_NEWS) {
-            return Heard::News(news);
+    ) -> GrantOutcome {
+        let newer = self.lineages.new_in(&grant.lineages.iter().chain(self.fences.iter()).collect());
+        if !newer.is_empty() && !mutants::active(mutants::NODE_LEASE_BEFORE_ITS_NEWS) {
+            return GrantOutcome::LineagesEnded(newer);
         }
         // Ignore a grant that claims a request time in the future.
-        if self.seeds.contains(&seed) && asked <= now {
-            let from = if mutants::active(mutants::NODE_LEASE_FROM_THE_ANSWER) { now } else { asked };
+        if self.seeds.contains(&seed) && sent_at <= now {
+            let from = if mutants::active(mutants::NODE_LEASE_FROM_THE_ANSWER) { now } else { sent_at };
             let margin =
                 if mutants::active(mutants::NODE_LEASE_WITHOUT_MARGIN) { Duration::ZERO } else { margin };
             let until = (from + grant.length).saturating_sub(margin);
@@ -99,7 +99,7 @@ impl Lease {
             self.until = self.until.max(self.majority());
             self.granted.retain(|_, until| *until > now);
         }
-        Heard::Until(self.until)
+        GrantOutcome::Until(self.until)
     }
 
     /// The time until which a quorum of grants is valid.
@@ -110,8 +110,8 @@ impl Lease {
     }
 
     /// Records that this node no longer runs the ended lineages.
-    pub fn adopt(&mut self, news: &Lineages) {
-        news.iter().for_each(|(group, lineage)| self.lineages.raise(group, lineage));
+    pub fn adopt(&mut self, newer: &Lineages) {
+        newer.iter().for_each(|(group, lineage)| self.lineages.raise(group, lineage));
     }
 
     /// The lineage changes that this node has adopted.
@@ -135,11 +135,11 @@ mod tests {
     }
 
     /// Applies a ten-second grant, and returns the second at which the lease expires.
-    fn ask(lease: &mut Lease, seed: u64, asked: u64) -> u64 {
+    fn ask(lease: &mut Lease, seed: u64, sent_at: u64) -> u64 {
         let grant = Grant { length: second(10), ..Grant::default() };
-        match lease.granted(NodeId(seed), (second(asked), second(asked)), &grant, MARGIN) {
-            Heard::Until(until) => until.as_secs(),
-            Heard::News(news) => panic!("{news:?}"),
+        match lease.granted(NodeId(seed), (second(sent_at), second(sent_at)), &grant, MARGIN) {
+            GrantOutcome::Until(until) => until.as_secs(),
+            GrantOutcome::LineagesEnded(newer) => panic!("{newer:?}"),
         }
     }
 
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(ask(&mut lease, 1, 5), 0, "one of three");
         assert_eq!(ask(&mut lease, 4, 6), 0, "this is no seed");
         assert_eq!(ask(&mut lease, 2, 7), 14);
-        assert_eq!(ask(&mut lease, 2, 20), 14, "the first has not said more");
+        assert_eq!(ask(&mut lease, 2, 20), 14, "the first has granted no more");
         assert_eq!(ask(&mut lease, 3, 22), 29);
         assert_eq!(ask(&mut lease, 3, 21), 29, "late");
         let missing = |at| lease.missing(second(at)).map(|seed| seed.0).collect::<Vec<u64>>();

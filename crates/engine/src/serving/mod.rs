@@ -45,9 +45,9 @@ impl Lineages {
     }
 
     /// The lineages in `others` that are new to this set.
-    pub fn news_in(&self, others: &Self) -> Self {
-        let is_news = |(group, lineage): &(&Group, &Lineage)| self.0.get(group) < Some(*lineage);
-        Self(others.0.iter().filter(is_news).map(|(group, lineage)| (*group, *lineage)).collect())
+    pub fn new_in(&self, others: &Self) -> Self {
+        let is_newer = |(group, lineage): &(&Group, &Lineage)| self.0.get(group) < Some(*lineage);
+        Self(others.0.iter().filter(is_newer).map(|(group, lineage)| (*group, *lineage)).collect())
     }
 
     /// A fingerprint of the set, which avoids sending it when it is unchanged.

@@ -15,7 +15,7 @@ use engine::rows::{Key, Needs, WorkingSet};
 use engine::time::Timestamp;
 use prost::Message as _;
 
-use crate::support::Dice;
+use crate::support::TestRng;
 use crate::{lease, operation_words, placement};
 
 #[derive(Clone, Default)]
@@ -27,13 +27,13 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    fn ask<T>(&self, rows: &mut WorkingSet, question: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
+    fn ask<T>(&self, rows: &mut WorkingSet, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
         for _ in 0..1_000 {
-            let needs = match question(rows) {
+            let needs = match query(rows) {
                 Ok(answer) => return answer,
                 Err(needs) => needs,
             };
-            assert!(!needs.is_empty(), "a question without an answer that needs nothing");
+            assert!(!needs.is_empty(), "a query returned neither a result nor missing rows");
             for key in needs.keys {
                 let value = self.store.get(key.as_bytes()).cloned();
                 rows.load(key, value).unwrap();
@@ -46,11 +46,11 @@ impl Machine {
                 rows.load_range(&range, found).unwrap();
             }
         }
-        panic!("needs without end");
+        panic!("row loading does not terminate");
     }
 
-    pub(crate) fn see<T>(&self, question: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
-        self.ask(&mut WorkingSet::new(), question)
+    pub(crate) fn see<T>(&self, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
+        self.ask(&mut WorkingSet::new(), query)
     }
 
     fn whole(&self) -> WorkingSet {
@@ -266,21 +266,21 @@ impl<'a> Line<'a> {
     }
 }
 
-fn told_node(node: &NodeView) -> String {
+fn format_node(node: &NodeView) -> String {
     let NodeView { id, name, address, incarnation, fault_domain, upgrade_domain, site, state, .. } = node;
     format!(
         "node {id} {name} {address} incarnation {incarnation} {state:?} [{fault_domain}|{upgrade_domain}|{site}]"
     )
 }
 
-fn told_placement(placement: &PlacementView) -> String {
+fn format_placement(placement: &PlacementView) -> String {
     let PlacementView { hub, partition, first, replicas, version, .. } = placement;
     let replicas: Vec<String> =
         replicas.iter().map(|replica| format!("{} on {}", replica.replica, replica.node)).collect();
     format!("{hub}/{partition} version {version} first {first:?}: {}", replicas.join(", "))
 }
 
-fn told(reply: &Reply) -> String {
+fn format_reply(reply: &Reply) -> String {
     match reply {
         Reply::Done(hub) | Reply::Unchanged(hub) => {
             format!(
@@ -289,9 +289,9 @@ fn told(reply: &Reply) -> String {
             )
         }
         Reply::Removed(hub) => format!("hub {hub} is removed"),
-        Reply::Node(node) => told_node(node),
-        Reply::Placement(placement) => told_placement(placement),
-        Reply::Lease(lease) => lease::told(lease),
+        Reply::Node(node) => format_node(node),
+        Reply::Placement(placement) => format_placement(placement),
+        Reply::Lease(lease) => lease::format_lease(lease),
         Reply::Noted => "noted".to_owned(),
         Reply::Refused(refusal) => format!("refused: {refusal:?}"),
     }
@@ -302,7 +302,7 @@ fn run(machine: &mut Machine, line: &str) -> String {
     match words.word(0).as_str() {
         "nodes" => {
             let page = machine.see(|rows| nodes(rows, None, 100));
-            page.iter().map(|node| told_node(node) + "\n").collect()
+            page.iter().map(|node| format_node(node) + "\n").collect()
         }
         "credentials" => {
             let told = |CredentialView { name, secret_hash, roles, hubs, app, .. }| {
@@ -323,10 +323,10 @@ fn run(machine: &mut Machine, line: &str) -> String {
         "edition" => format!("{}\n", machine.see(cluster_settings).edition()),
         "charters" => {
             let it = machine.see(cluster_settings);
-            let (edition, version, lock) = (it.edition(), it.version, it.lock());
+            let (cluster_version, version, lock) = (it.edition(), it.version, it.lock());
             let (approval, last) = (it.needs_approval, it.last_node);
             format!(
-                "edition={edition} version={version} lock={lock:?} approval={approval} last_node={last}\n"
+                "edition={cluster_version} version={version} lock={lock:?} approval={approval} last_node={last}\n"
             )
         }
         "approvals" => {
@@ -348,11 +348,11 @@ fn run(machine: &mut Machine, line: &str) -> String {
             for known in &all {
                 assert_eq!(&machine.see(|rows| catalog_placement(rows, hub, known.partition)), known);
             }
-            all.iter().map(|placement| told_placement(placement) + "\n").collect()
+            all.iter().map(|placement| format_placement(placement) + "\n").collect()
         }
         "lease" | "leases" | "receipts" | "news" => lease::run(machine, &words),
         "choose" | "moves" | "settle" | "listen" | "outlook" | "weakened" => placement::run(machine, &words),
-        _ => told(&machine.apply(words.command())) + "\n",
+        _ => format_reply(&machine.apply(words.command())) + "\n",
     }
 }
 
@@ -386,11 +386,11 @@ pub(crate) fn proposed(name: &str) -> Vec<Command> {
 }
 
 /// Runs a transcript's commands and returns the output.
-pub(crate) fn tell(text: &str) -> String {
+pub(crate) fn run_transcript(text: &str) -> String {
     play(&mut Machine::default(), text)
 }
 
-/// Like [`tell`], on a machine that the caller can inspect afterwards.
+/// Like [`run_transcript`], on a machine that the caller can inspect afterwards.
 pub(crate) fn play(machine: &mut Machine, text: &str) -> String {
     let mut found = String::new();
     for block in text.trim_end().split("\n\n") {
@@ -454,60 +454,60 @@ pub(crate) fn transcript(name: &str) -> String {
 fn each_transcript_matches_its_recorded_output() {
     for name in TRANSCRIPTS {
         let text = transcript(name);
-        let found = tell(&text);
+        let found = run_transcript(&text);
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(path_of(name), &found).unwrap();
         } else {
-            assert!(found == text, "{name} tells another story (UPDATE=1 rewrites it):\n{found}");
+            assert!(found == text, "{name} has different output (UPDATE=1 rewrites it):\n{found}");
         }
     }
 }
 
-fn random_line(dice: &mut Dice, step: usize) -> String {
-    let nodes = |dice: &mut Dice| -> String {
-        let count = 1 + dice.below(4);
-        (0..count).map(|_| format!("{},", 1 + dice.below(7))).collect()
+fn random_line(rng: &mut TestRng, step: usize) -> String {
+    let nodes = |rng: &mut TestRng| -> String {
+        let count = 1 + rng.below(4);
+        (0..count).map(|_| format!("{},", 1 + rng.below(7))).collect()
     };
-    let (node, hub) = (1 + dice.below(7), dice.below(4));
-    if dice.chance(10) {
-        return match dice.below(5) {
+    let (node, hub) = (1 + rng.below(7), rng.below(4));
+    if rng.chance(10) {
+        return match rng.below(5) {
             0 => "raise-edition 2 nodes=1,2,3,4,5,6,7,8,9".to_owned(),
-            1 => format!("by bob approve {}", dice.below(4)),
+            1 => format!("by bob approve {}", rng.below(4)),
             2 => "by bob break-lock fire".to_owned(),
             _ => format!(
                 "plan t{step} version={} then charter locked={} approval={} then delete-hub h{hub} then drain {node}",
-                dice.below(12),
-                dice.below(2),
-                dice.below(2)
+                rng.below(12),
+                rng.below(2),
+                rng.below(2)
             ),
         };
     }
-    if dice.chance(20) {
-        let by = if dice.chance(50) { "by ann " } else { "" };
-        return match dice.below(4) {
-            0 => format!("{by}let-in c{node} roles={} secret=s", 1 + dice.below(7)),
+    if rng.chance(20) {
+        let by = if rng.chance(50) { "by ann " } else { "" };
+        return match rng.below(4) {
+            0 => format!("{by}let-in c{node} roles={} secret=s", 1 + rng.below(7)),
             1 => format!("{by}keep-out c{node}"),
             2 => format!("by ann drain {node}"),
             _ => format!("by ann remove-hub h{hub}"),
         };
     }
-    match dice.below(12) {
-        9..=11 => lease::random_line(dice, hub),
+    match rng.below(12) {
+        9..=11 => lease::random_line(rng, hub),
         0 | 1 => {
-            let (name, join, domain, site) = (dice.below(9), dice.below(12), dice.below(3), dice.below(3));
+            let (name, join, domain, site) = (rng.below(9), rng.below(12), rng.below(3), rng.below(3));
             let witness = if name > 6 { " witness=yes" } else { "" };
             format!("register n{name} join={join} domain=/r{domain}/z site=s{site}{witness}")
         }
-        2 => format!("register n{} join={step} id={node}", dice.below(9)),
+        2 => format!("register n{} join={step} id={node}", rng.below(9)),
         3 => format!("drain {node}"),
         4 => format!("remove-node {node}"),
-        5 if dice.chance(50) => format!("create-hub h{hub} partitions=2"),
-        5 => format!("create-hub h{hub} partitions=2 nodes={};{}", nodes(dice), nodes(dice)),
-        6 if dice.chance(50) => format!("delete-hub h{hub}"),
+        5 if rng.chance(50) => format!("create-hub h{hub} partitions=2"),
+        5 => format!("create-hub h{hub} partitions=2 nodes={};{}", nodes(rng), nodes(rng)),
+        6 if rng.chance(50) => format!("delete-hub h{hub}"),
         6 => format!("remove-hub h{hub}"),
         _ => {
-            let (partition, version) = (dice.below(3), dice.below(4));
-            format!("place {hub} partition={partition} version={version} nodes={}", nodes(dice))
+            let (partition, version) = (rng.below(3), rng.below(4));
+            format!("place {hub} partition={partition} version={version} nodes={}", nodes(rng))
         }
     }
 }
@@ -515,9 +515,9 @@ fn random_line(dice: &mut Dice, step: usize) -> String {
 #[test]
 fn invariants_hold_under_random_commands() {
     for seed in 0..60 {
-        let (mut dice, mut machine) = (Dice::new(seed), Machine::default());
+        let (mut rng, mut machine) = (TestRng::new(seed), Machine::default());
         for step in 0..120 {
-            run(&mut machine, &random_line(&mut dice, step));
+            run(&mut machine, &random_line(&mut rng, step));
         }
     }
 }

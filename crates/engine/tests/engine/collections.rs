@@ -8,7 +8,7 @@ use engine::partition::command::{Command, HoldSingleton, RaiseEpoch, RequestId};
 use engine::partition::effect::{Effect, Refusal, Reply};
 use engine::partition::singletons::singleton;
 
-use crate::support::{Dice, Machine, Memory};
+use crate::support::{Machine, Memory, TestRng};
 use crate::words::Words;
 
 /// `dictionary/key`, or the name of a queue.
@@ -78,11 +78,11 @@ fn acquire(machine: &mut Machine, holder: &str) -> u64 {
 }
 
 /// A transfer, an enqueue, or a move from one queue to another, based on the current state.
-fn prepare(machine: &mut Machine, dice: &mut Dice, step: u64) -> Vec<Operation> {
+fn prepare(machine: &mut Machine, rng: &mut TestRng, step: u64) -> Vec<Operation> {
     let mut operations = Vec::new();
-    match (dice.below(3), items(machine, "jobs").first()) {
+    match (rng.below(3), items(machine, "jobs").first()) {
         (0, _) => {
-            let from = dice.below(4);
+            let from = rng.below(4);
             for (account, amount) in [(from, -5), ((from + 1) % 4, 5)] {
                 let target = format!("accounts/{account}");
                 let old = items(machine, &target).pop();
@@ -104,27 +104,27 @@ fn prepare(machine: &mut Machine, dice: &mut Dice, step: u64) -> Vec<Operation> 
 /// Delays, reorders and duplicates transactions, while leaders and active processes change.
 fn simulate(seed: u64) {
     let memory = if seed.is_multiple_of(2) { Memory::Keeps } else { Memory::Forgets };
-    let (machine, mut dice) = (&mut Machine::led(memory), Dice::new(seed));
+    let (machine, mut rng) = (&mut Machine::led(memory), TestRng::new(seed));
     let (mut active, mut in_flight, mut enqueued) = (acquire(machine, "first"), Vec::new(), Vec::new());
     for step in 1..300 {
         let request = Some(RequestId { source: "gateway".to_owned(), counter: step });
         in_flight.push(Transact {
-            operations: prepare(machine, &mut dice, step),
+            operations: prepare(machine, &mut rng, step),
             request,
             fence: Some(active),
         });
-        if dice.chance(3) {
+        if rng.chance(3) {
             machine.at = machine.at.plus(std::time::Duration::from_secs(1));
             active = acquire(machine, &step.to_string());
         }
-        while in_flight.len() > dice.below(5) {
-            let sent = in_flight.swap_remove(dice.below(in_flight.len()));
+        while in_flight.len() > rng.below(5) {
+            let sent = in_flight.swap_remove(rng.below(in_flight.len()));
             let reply = commit(machine, sent.clone());
             assert_eq!(reply == Reply::Refused(Refusal::Fenced), sent.fence != Some(active), "seed {seed}");
             if let ([enqueue], Reply::Done) = (sent.operations.as_slice(), &reply) {
                 enqueued.push(enqueue.value.clone());
             }
-            if dice.chance(10) {
+            if rng.chance(10) {
                 machine.fail_over();
                 assert_eq!(commit(machine, sent), reply, "seed {seed}");
             }

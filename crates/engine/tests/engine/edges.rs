@@ -36,7 +36,7 @@ fn rewound(input_bytes: u64) -> (u64, Option<Reply>) {
     let (mut machine, id) = (Machine::led(Memory::Keeps), InstanceId::parse("a").unwrap());
     machine.apply(start("a", "1"));
     let input = Some("x".repeat(usize::try_from(input_bytes).unwrap()));
-    let asks = ActionKind::ScheduleTask(ScheduleTask { input, ..ScheduleTask::default() });
+    let schedule = ActionKind::ScheduleTask(ScheduleTask { input, ..ScheduleTask::default() });
     let fails = ActionKind::CompleteOrchestration(CompleteOrchestration {
         orchestration_status: 3,
         ..Default::default()
@@ -45,7 +45,7 @@ fn rewound(input_bytes: u64) -> (u64, Option<Reply>) {
     answer(
         &mut machine,
         &first,
-        vec![Action { id: 1, kind: Some(asks) }, Action { id: 2, kind: Some(fails) }],
+        vec![Action { id: 1, kind: Some(schedule) }, Action { id: 2, kind: Some(fails) }],
     );
     let bytes = machine.ask(|rows| view::instance(rows, &id, false)).unwrap().history_bytes;
     let (effects, _) =
@@ -70,7 +70,8 @@ fn runs_beside_a_failure(input_bytes: u64) -> bool {
     let first = turn(&mut machine, &id, 4 << 20);
     answer(&mut machine, &first, vec![Action { id: 1, kind: Some(long) }]);
     machine.apply(Command::RaiseEvent(RaiseEvent { instance: "a".to_owned(), ..RaiseEvent::default() }));
-    let asks = ActionKind::ScheduleTask(ScheduleTask { name: "last".to_owned(), ..ScheduleTask::default() });
+    let schedule =
+        ActionKind::ScheduleTask(ScheduleTask { name: "last".to_owned(), ..ScheduleTask::default() });
     let fails = ActionKind::CompleteOrchestration(CompleteOrchestration {
         orchestration_status: 3,
         ..Default::default()
@@ -79,7 +80,7 @@ fn runs_beside_a_failure(input_bytes: u64) -> bool {
     answer(
         &mut machine,
         &second,
-        vec![Action { id: 2, kind: Some(asks) }, Action { id: 3, kind: Some(fails) }],
+        vec![Action { id: 2, kind: Some(schedule) }, Action { id: 3, kind: Some(fails) }],
     );
     assert_eq!(machine.ask(|rows| view::instance(rows, &id, false)).unwrap().status, StatusName::Failed);
     machine.outstanding().iter().any(|it| matches!(it, Effect::OfferActivity { name, .. } if name == "last"))

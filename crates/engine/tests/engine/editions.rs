@@ -24,21 +24,21 @@ const RECORDED_SINCE: u32 = 3;
 #[test]
 #[expect(clippy::disallowed_methods, reason = "records are files of the source tree")]
 fn entries_of_each_edition_produce_their_recorded_rows() {
-    for edition in RECORDED_SINCE..=EDITION {
-        let path =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/editions/{edition}.txt"));
-        if edition == EDITION && std::env::var_os("RECORD").is_some() && !path.exists() {
+    for cluster_version in RECORDED_SINCE..=EDITION {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join(format!("tests/formats/editions/{cluster_version}.txt"));
+        if cluster_version == EDITION && std::env::var_os("RECORD").is_some() && !path.exists() {
             std::fs::write(&path, record()).unwrap();
         }
         if path.exists() {
             std::fs::read_to_string(path)
                 .unwrap()
                 .split_terminator("\n\n")
-                .for_each(|it| replay(edition, it));
+                .for_each(|it| replay(cluster_version, it));
         } else {
             assert!(
-                edition == EDITION,
-                "edition {edition} has no record. On its last commit, before EDITION is raised, run \
+                cluster_version == EDITION,
+                "edition {cluster_version} has no record. On its last commit, before EDITION is raised, run \
                  `RECORD=1 cargo test -p outlast-engine editions::` and commit {}",
                 path.display()
             );
@@ -112,7 +112,7 @@ fn record() -> String {
     record
 }
 
-fn replay(edition: u32, recorded: &str) {
+fn replay(version: u32, recorded: &str) {
     let (name, lines) = recorded.split_once('\n').unwrap();
     let mut store = BTreeMap::new();
     for line in lines.lines() {
@@ -120,7 +120,7 @@ fn replay(edition: u32, recorded: &str) {
         let id = LogId { term: words[0].parse().unwrap(), index: words[1].parse().unwrap() };
         assert!(
             digest_after(name, &mut store, id, &unhex(words[2])) == words[3],
-            "entry {} of {name} comes to other rows than in edition {edition}, so replicas of two versions would \
+            "entry {} of {name} comes to other rows than in edition {version}, so replicas of two versions would \
              differ. Leave the record as it is. A change of what `apply` does needs a new edition: do the new thing \
              only for entries that carry something which is proposed only after the raise (docs/internals/cluster-version.md)",
             id.index

@@ -77,7 +77,7 @@ fn cancelled_lock_requests_are_skipped_a_page_at_a_time() {
         let outstanding = peer.machine.outstanding();
         let Some(advance) = advance else { break };
         let again = Effect::follow_up(Command::AdvanceEntity(advance.clone()));
-        assert!(outstanding.contains(&again), "a new leader goes on with it");
+        assert!(outstanding.contains(&again), "a new leader resumes it");
         pages += 1;
         effects = peer.machine.apply(Command::AdvanceEntity(advance)).0;
         peer.machine.check();

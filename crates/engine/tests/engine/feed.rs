@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 use engine::partition::command::Command;
 use engine::partition::feed::command::{
-    AcknowledgeFeed, ConfigureFeed, LeaseEvent, LeasePlace, LeaseStands, ReportBackup, ResendEvents,
+    AcknowledgeFeed, ConfigureFeed, LeaseCursor, LeaseEvent, LeaseState, ReportBackup, ResendEvents,
     TellOfLease, Undelivered,
 };
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent};
@@ -20,21 +20,21 @@ fn numbers(words: &Words, name: &str) -> Vec<u64> {
     list.split(',').filter(|number| !number.is_empty()).map(|number| number.parse().unwrap()).collect()
 }
 
-pub(crate) fn place(text: &str) -> LeasePlace {
+pub(crate) fn place(text: &str) -> LeaseCursor {
     let epoch = text.trim_end_matches(['-', '!']).parse().unwrap();
-    let stands = match text.chars().last() {
-        Some('-') => LeaseStands::Moving,
-        Some('!') => LeaseStands::Unowned,
-        _ => LeaseStands::Granted,
+    let state = match text.chars().last() {
+        Some('-') => LeaseState::Moving,
+        Some('!') => LeaseState::Unowned,
+        _ => LeaseState::Granted,
     };
-    LeasePlace { epoch, stands: stands.into() }
+    LeaseCursor { epoch, stands: state.into() }
 }
 
 pub(crate) fn word(what: i32) -> String {
     format!("{:?}", Lifecycle::try_from(what).unwrap()).to_lowercase()
 }
 
-fn tell_lease(words: &Words) -> Command {
+fn lease_events_command(words: &Words) -> Command {
     let text = |name: &str| words.get(name).unwrap_or_default();
     let names = text("events");
     let event = |name: &str| LeaseEvent {
@@ -68,7 +68,7 @@ pub(crate) fn command(words: &Words) -> Command {
                 delivered: numbers(words, "delivered"),
             })
         }
-        "tell-lease" => tell_lease(words),
+        "tell-lease" => lease_events_command(words),
         _ => Command::ResendEvents(ResendEvents {
             subscription,
             request: None,
@@ -87,24 +87,24 @@ fn event(event: &LifecycleEvent) -> String {
 }
 
 pub(crate) fn events(events: &[LifecycleEvent]) -> String {
-    events.iter().map(|told| format!("{}\n", event(told))).collect()
+    events.iter().map(|event_view| format!("{}\n", event(event_view))).collect()
 }
 
 pub(crate) fn letters(letters: &[DeadLetter]) -> String {
-    let told = |letter: &DeadLetter| {
+    let describe = |letter: &DeadLetter| {
         let again = if letter.again { ", again" } else { "" };
         format!("{}: {} after {}{again}\n", event(&letter.event), letter.why, letter.attempts)
     };
-    letters.iter().map(told).collect()
+    letters.iter().map(describe).collect()
 }
 
-pub(crate) fn standing(standing: &FeedStatus) -> String {
-    let mut told = format!("keeps {}, {} to {}\n", standing.keep, standing.first, standing.last);
-    for known in &standing.subscriptions {
+pub(crate) fn standing(status: &FeedStatus) -> String {
+    let mut output = format!("keeps {}, {} to {}\n", status.keep, status.first, status.last);
+    for known in &status.subscriptions {
         let (name, upto) = (&known.name, known.upto);
-        writeln!(told, "{name} up to {upto}, missed {}, letters {}", known.missed, known.letters).unwrap();
+        writeln!(output, "{name} up to {upto}, missed {}, letters {}", known.missed, known.letters).unwrap();
     }
-    told
+    output
 }
 
 pub(crate) fn report_backup(words: &Words) -> Command {

@@ -167,27 +167,27 @@ fn entries_of_version_1_are_read_as_they_were_written() {
 #[test]
 fn rows_of_version_1_are_read_as_they_were_written() {
     let rows = proposed().1;
-    let mut rooms: BTreeMap<u8, (Bytes, Bytes)> = BTreeMap::new();
+    let mut tables: BTreeMap<u8, (Bytes, Bytes)> = BTreeMap::new();
     for (key, value) in rows {
-        let known = rooms.get(&key[0]).map_or(0, |(_, value)| value.len());
+        let known = tables.get(&key[0]).map_or(0, |(_, value)| value.len());
         if value.len() >= known {
-            rooms.insert(key[0], (key, value));
+            tables.insert(key[0], (key, value));
         }
     }
     for file in ROWS {
-        let now = rooms.values().fold(String::new(), |mut text, (key, value)| {
+        let now = tables.values().fold(String::new(), |mut text, (key, value)| {
             writeln!(text, "{} {}", hex(key), hex(value)).unwrap();
             text
         });
         for line in golden(file, &now).lines() {
             let (key, value) = line.split_once(' ').unwrap();
             let key = Bytes::from(unhex(key));
-            rooms.remove(&key[0]);
+            tables.remove(&key[0]);
             let mut rows = WorkingSet::new();
             rows.load(Key::from_bytes(key), Some(Bytes::from(unhex(value)))).unwrap();
         }
     }
-    assert!(rooms.is_empty(), "no golden file has a row of the rooms {:x?}", rooms.keys());
+    assert!(tables.is_empty(), "no golden file has a row of the tables {:x?}", tables.keys());
     assert_eq!(invariants::check(&WorkingSet::new()), None);
 }
 

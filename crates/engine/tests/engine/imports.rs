@@ -67,9 +67,9 @@ fn only_the_newest_purge_records_are_kept() {
 
 #[test]
 fn a_caller_changes_no_row_before_edition_5() {
-    let rows = |edition: &str, purge: &str| {
+    let rows = |cluster_version: &str, purge: &str| {
         let mut script = Script::new();
-        for line in [edition, "start a", "terminate a", purge] {
+        for line in [cluster_version, "start a", "terminate a", purge] {
             script.run(line);
         }
         script.rows().collect::<Vec<_>>()

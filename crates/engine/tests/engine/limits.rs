@@ -15,13 +15,14 @@ fn activities(width: i32) -> Vec<Action> {
     (0..width).map(|id| Action { id, kind: Some(ActionKind::ScheduleTask(task.clone())) }).collect()
 }
 
-fn after_first_turn(edition: u32, id: &str, actions: Vec<Action>) -> InstanceView {
-    let mut machine = Machine { edition, ..Machine::led(Memory::Keeps) };
+fn after_first_turn(cluster_version: u32, id: &str, actions: Vec<Action>) -> InstanceView {
+    let mut machine = Machine { edition: cluster_version, ..Machine::led(Memory::Keeps) };
     machine.apply(start(id, "1"));
     let id = InstanceId::parse(id).unwrap();
     let first = turn(&mut machine, &id, usize::MAX);
     let command = Some(completion(&machine, &first, actions));
-    let entry = engine::partition::command::Entry { at: machine.at.into(), edition, command };
+    let entry =
+        engine::partition::command::Entry { at: machine.at.into(), edition: cluster_version, command };
     machine.id.index += 1;
     // `Machine::apply` loads the rows that the current edition needs, which differ here.
     while let Err(needs) = engine::partition::try_apply(&mut machine.rows, machine.id, &entry) {

@@ -1,6 +1,6 @@
 //! The engine's black-box tests: transcripts, random histories, stored formats.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on says so by stopping")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod catalog;
 mod collections;

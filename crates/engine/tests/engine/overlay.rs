@@ -9,7 +9,7 @@ use engine::partition::try_apply;
 use engine::rows::{Change, Found, Key, Needs, Overlay, Range, WorkingSet, WriteSet};
 
 use crate::random::World;
-use crate::support::{Dice, Machine, Memory};
+use crate::support::{Machine, Memory, TestRng};
 
 type Rows = BTreeMap<Key, Bytes>;
 
@@ -152,9 +152,9 @@ impl Replica {
 fn replay(seed: u64) {
     let mut world = World::new(seed);
     (0..200).for_each(|_| world.step());
-    let (log, mut dice, mut replica) = (world.kept.log, Dice::new(seed), Replica::new());
+    let (log, mut rng, mut replica) = (world.kept.log, TestRng::new(seed), Replica::new());
     while let Some((id, entry)) = log.get(replica.models.len() - 1) {
-        match dice.below(200) {
+        match rng.below(200) {
             0..80 => replica.apply(id.term, entry),
             80..115 => replica.commit(replica.committed + 3),
             115..127 => replica.advance_checkpoint(),
@@ -163,7 +163,7 @@ fn replay(seed: u64) {
             133..135 => replica.storing = None,
             135..139 => {
                 // An entry that the next leader's log does not have.
-                replica.apply(replica.models.last().unwrap().id.term, &dice.pick(&log).1);
+                replica.apply(replica.models.last().unwrap().id.term, &rng.pick(&log).1);
                 replica.undo();
             }
             139 => replica.restart(),
@@ -173,7 +173,7 @@ fn replay(seed: u64) {
                 assert!(replica.overlay.digest().map_or(replica.overlay.is_empty(), |it| it == expected));
             }
             154..160 => replica.check_all_rows(),
-            _ => replica.check_table(*dice.pick(&[0x02, 0x05, 0x06, 0x09, 0x18])),
+            _ => replica.check_table(*rng.pick(&[0x02, 0x05, 0x06, 0x09, 0x18])),
         }
     }
     replica.finish_checkpoint();

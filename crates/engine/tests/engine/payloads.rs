@@ -46,13 +46,13 @@ pub(crate) fn part(words: &Words) -> Command {
 }
 
 pub(crate) fn list(payloads: &[PayloadView]) -> String {
-    let mut told = String::new();
+    let mut output = String::new();
     for payload in payloads {
         let letter = char::from(payload.hash.0[0]);
         let PayloadView { bytes, stored, references, .. } = payload;
-        writeln!(told, "{letter}: {stored} of {bytes} bytes, named {references} times").unwrap();
+        writeln!(output, "{letter}: {stored} of {bytes} bytes, named {references} times").unwrap();
     }
-    if told.is_empty() { "no payloads\n".to_owned() } else { told }
+    if output.is_empty() { "no payloads\n".to_owned() } else { output }
 }
 
 impl World {
@@ -72,7 +72,7 @@ impl World {
 const BYTES: u32 = 3 << 20;
 const PART_BYTES: u32 = 512 << 10;
 
-fn bring(machine: &mut Machine) -> usize {
+fn upload_payloads(machine: &mut Machine) -> usize {
     let mut written = 0;
     for from in (0..BYTES).step_by(usize::try_from(PART_BYTES).unwrap()) {
         written += bytes_of(&machine.apply(store(b'x', BYTES, from..from + PART_BYTES, 0)).1);
@@ -122,8 +122,8 @@ pub(crate) fn completion(machine: &Machine, turn: &view::Turn, actions: Vec<Acti
 fn each_byte_of_a_large_payload_is_written_once() {
     let mut machine = Machine::led(Memory::Forgets);
     let whole = usize::try_from(BYTES).unwrap();
-    let brought = bring(&mut machine);
-    assert!((whole..whole + 4_000).contains(&brought), "{brought} bytes for {whole}");
+    let uploaded = upload_payloads(&mut machine);
+    assert!((whole..whole + 4_000).contains(&uploaded), "{uploaded} bytes for {whole}");
     let text = reference(b'x', BYTES).to_text();
     let mut after = 0;
     for id in ["a", "b", "c"] {
@@ -135,7 +135,7 @@ fn each_byte_of_a_large_payload_is_written_once() {
     }
     // The inputs, inboxes and histories of three instances reference it, but none contains it.
     assert!(after < 10_000, "{after} bytes for three instances");
-    let again = bring(&mut machine);
+    let again = upload_payloads(&mut machine);
     assert!(again < 1_000, "{again} bytes for what is here already");
     machine.check();
 }
@@ -144,8 +144,8 @@ fn each_byte_of_a_large_payload_is_written_once() {
 fn hello() -> Vec<(usize, usize)> {
     let mut machine = Machine::led(Memory::Forgets);
     let id = InstanceId::parse("hello").unwrap();
-    let mut told = Vec::new();
-    let mut count = |writes: &WriteSet| told.push((writes.len(), bytes_of(writes)));
+    let mut output = Vec::new();
+    let mut count = |writes: &WriteSet| output.push((writes.len(), bytes_of(writes)));
     count(&machine.apply(start("hello", "\"world\"")).1);
     let first = turn(&mut machine, &id, 4 << 20);
     let task = ScheduleTask {
@@ -170,7 +170,7 @@ fn hello() -> Vec<(usize, usize)> {
     count(&answer(&mut machine, &second, vec![end]));
     count(&machine.apply(Command::Purge(Purge { instance: "hello".to_owned(), ..Purge::default() })).1);
     count(&machine.apply(Command::Sweep(Sweep { instance: "hello".to_owned() })).1);
-    told
+    output
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn out_of_line_storage_adds_no_cost_to_small_payloads() {
 #[test]
 fn a_long_history_is_measured_without_loading_its_large_payloads() {
     let mut machine = Machine::led(Memory::Forgets);
-    bring(&mut machine);
+    upload_payloads(&mut machine);
     machine.apply(start("a", &reference(b'x', BYTES).to_text()));
     let id = InstanceId::parse("a").unwrap();
     let first = turn(&mut machine, &id, 4 << 20);
@@ -210,17 +210,17 @@ fn an_entry_that_references_a_missing_payload_changes_nothing() {
         panic!("a start")
     };
     command.request = request;
-    let told = |machine: &mut Machine, command: &StartOrchestration| {
+    let outcome_of = |machine: &mut Machine, command: &StartOrchestration| {
         let effects: Vec<Effect> =
             machine.apply(Command::StartOrchestration(command.clone())).0.into_iter().collect();
         effects.contains(&Effect::Reply(Reply::Refused(Refusal::PayloadMissing)))
     };
-    assert!(told(&mut machine, &command), "nothing of it is here");
+    assert!(outcome_of(&mut machine, &command), "nothing of it is here");
     machine.apply(store(b'x', BYTES, 0..PART_BYTES, 60_000));
-    assert!(told(&mut machine, &command), "a part of it is here");
+    assert!(outcome_of(&mut machine, &command), "a part of it is here");
     assert_eq!(machine.store.len(), before + 3, "the text's row, its part and its place on the list");
-    bring(&mut machine);
-    assert!(!told(&mut machine, &command), "all of it is here, and the refusals were not remembered");
+    upload_payloads(&mut machine);
+    assert!(!outcome_of(&mut machine, &command), "all of it is here, and the refusals were not remembered");
     machine.check();
 }
 

@@ -53,10 +53,10 @@ fn absent(words: &Line<'_>) -> Absent {
 /// The nodes replaced one minute after these become unresponsive, with a one-minute timeout.
 fn listen(nodes: &[NodeView], words: &Line<'_>) -> String {
     let silent = ids(&words.value("silent"));
-    let heard = nodes.iter().map(|node| node.id).filter(|node| !silent.contains(node)).collect();
-    let mut silence = NodeLiveness::default();
-    (0..=60).for_each(|second| silence.look(nodes, &heard, Duration::from_secs(second)));
-    let absent = silence.absent(Duration::from_secs(60));
+    let reachable = nodes.iter().map(|node| node.id).filter(|node| !silent.contains(node)).collect();
+    let mut liveness = NodeLiveness::default();
+    (0..=60).for_each(|second| liveness.observe(nodes, &reachable, Duration::from_secs(second)));
+    let absent = liveness.absent(Duration::from_secs(60));
     let replaced: Vec<NodeId> = silent.into_iter().filter(|node| absent.is_replaced(*node)).collect();
     format!("replaced {}\n", list(&replaced))
 }
@@ -71,14 +71,14 @@ pub(crate) fn run(machine: &mut Machine, words: &Line<'_>) -> String {
         "moves" => {
             let limit = usize::try_from(words.number("limit")).unwrap();
             let (nodes, hubs, placements) = (&nodes, &hubs, &placements);
-            told(&next_moves(Cluster { nodes, hubs, placements, changing, absent }, limit))
+            format_plan(&next_moves(Cluster { nodes, hubs, placements, changing, absent }, limit))
         }
         "weakened" => {
             let (nodes, hubs, placements) = (&nodes, &hubs, &placements);
             let cluster = Cluster { nodes, hubs, placements, changing, absent };
             let weakened = weakened_by(cluster, NodeId(words.number("by")));
-            let tell = |(hub, partition, why)| format!("{hub}/{partition}: {why}\n");
-            weakened.into_iter().map(tell).collect()
+            let describe = |(hub, partition, why)| format!("{hub}/{partition}: {why}\n");
+            weakened.into_iter().map(describe).collect()
         }
         "settle" => settle(machine, absent),
         "listen" => listen(&nodes, words),
@@ -99,14 +99,14 @@ pub(crate) fn policy(words: &Line<'_>) -> catalog::PlacementPolicy {
 
 fn choose(nodes: &[NodeView], words: &Line<'_>) -> String {
     let count = |key: &str| usize::try_from(words.number(key)).unwrap();
-    let wish = Requirements {
+    let requirements = Requirements {
         survive: Survive::try_from(i32::try_from(words.number("survive")).unwrap()).unwrap(),
         target: count("target"),
         min: count("min"),
         one_domain_is_fine: words.number("fine") == 1,
         policy: &policy(words),
     };
-    match place(nodes, &Loads::new(), wish, &ids(&words.value("now"))) {
+    match place(nodes, &Loads::new(), requirements, &ids(&words.value("now"))) {
         Err(why) => format!("not placed: {why}\n"),
         Ok(placed) => {
             placed.warnings.iter().fold(format!("on {}\n", list(&placed.nodes)), |mut text, warning| {
@@ -117,7 +117,7 @@ fn choose(nodes: &[NodeView], words: &Line<'_>) -> String {
     }
 }
 
-fn told(plan: &Plan) -> String {
+fn format_plan(plan: &Plan) -> String {
     let mut text = String::new();
     for Move { hub, partition, nodes, why, .. } in &plan.moves {
         writeln!(text, "{hub}/{partition} to {} ({why:?})", list(nodes)).unwrap();
@@ -137,7 +137,7 @@ fn settle(machine: &mut Machine, absent: &Absent) -> String {
         let (nodes, hubs, placements) = (&nodes, &hubs, &placements);
         let changing = &BTreeSet::new();
         let plan = next_moves(Cluster { nodes, hubs, placements, changing, absent }, 1);
-        text.push_str(&told(&plan));
+        text.push_str(&format_plan(&plan));
         let Some(step) = plan.moves.into_iter().next() else { return text };
         let command = Command::PlaceReplicas(PlaceReplicas {
             hub: step.hub.0,
@@ -147,7 +147,7 @@ fn settle(machine: &mut Machine, absent: &Absent) -> String {
         });
         assert!(matches!(machine.apply(command), Reply::Placement(_)));
     }
-    panic!("moves without end");
+    panic!("moves do not terminate");
 }
 
 fn seen(fault_tolerance: &FaultTolerance) -> String {

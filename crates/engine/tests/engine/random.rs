@@ -16,7 +16,7 @@ use engine::partition::feed::command::ConfigureFeed;
 use engine::partition::view::{self, Batch, EntitiesFilter, InstanceView, InstancesFilter, Turn, Waiting};
 use engine::rows::WriteSet;
 
-use crate::support::{Dice, LINEAGE, Machine, Memory, raise_epoch};
+use crate::support::{LINEAGE, Machine, Memory, TestRng, raise_epoch};
 
 pub(crate) const IDS: [&str; 6] = ["a", "b", "c", "a/child", "注文-1", "z"];
 
@@ -28,7 +28,7 @@ fn feed(keep: u64) -> Command {
 pub(crate) struct World {
     pub(crate) kept: Machine,
     pub(crate) forgotten: Machine,
-    pub(crate) dice: Dice,
+    pub(crate) dice: TestRng,
     pub(crate) turns: Vec<Turn>,
     pub(crate) batches: Vec<Batch>,
     pub(crate) activities: Vec<ActivityKey>,
@@ -42,7 +42,7 @@ impl World {
         let mut world = Self {
             kept: Machine::new(Memory::Keeps),
             forgotten: Machine::new(Memory::Forgets),
-            dice: Dice::new(seed),
+            dice: TestRng::new(seed),
             turns: Vec::new(),
             batches: Vec::new(),
             activities: Vec::new(),
@@ -83,9 +83,9 @@ impl World {
                 Effect::WithdrawTurn { instance } => {
                     let turn = self.kept.ask(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
                     let mut later = effects.iter().skip(at);
-                    let is_anew = later
+                    let is_offered_again = later
                         .any(|it| matches!(it, Effect::OfferTurn { instance: of, .. } if of == instance));
-                    assert!(is_anew || turn.is_none(), "{instance} has a turn that was withdrawn");
+                    assert!(is_offered_again || turn.is_none(), "{instance} has a turn that was withdrawn");
                 }
                 Effect::WithdrawActivity { activity } => {
                     let open = self.kept.ask(|rows| view::activity(rows, activity));
@@ -198,7 +198,7 @@ impl World {
         let count = self.dice.below(4);
         let actions = (0..count).map(|_| self.action()).collect();
         Some(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
-            lock_way: LockWay::FromOrchestration.into(),
+            lock_way: LockRoute::FromOrchestration.into(),
             instance: turn.instance.as_str().to_owned(),
             execution: turn.execution.to_string(),
             epoch: self.kept.epoch(),
@@ -495,7 +495,7 @@ impl World {
 }
 
 /// Whether the table holds instances, entities or their pending work.
-fn is_of_the_living(tag: u8) -> bool {
+fn holds_live_state(tag: u8) -> bool {
     (0x02..=0x0b).contains(&tag) || tag >= 0x14
 }
 
@@ -516,7 +516,7 @@ fn the_same_entries_give_the_same_state_with_a_warm_or_cold_cache() {
         world.kept.check();
         // Meta, cursors and remembered requests stay; instances leave nothing behind.
         let left: Vec<u8> =
-            world.kept.store.keys().map(|key| key[0]).filter(|tag| is_of_the_living(*tag)).collect();
+            world.kept.store.keys().map(|key| key[0]).filter(|tag| holds_live_state(*tag)).collect();
         assert_eq!(left, [] as [u8; 0], "seed {seed}");
     }
 }
@@ -524,7 +524,7 @@ fn the_same_entries_give_the_same_state_with_a_warm_or_cold_cache() {
 #[test]
 fn bytes_that_decode_as_entries_never_crash_the_machine() {
     use prost::Message as _;
-    let mut dice = Dice::new(7);
+    let mut rng = TestRng::new(7);
     let mut seeds: Vec<Vec<u8>> = Vec::new();
     let mut world = World::new(11);
     for _ in 0..400 {
@@ -537,10 +537,10 @@ fn bytes_that_decode_as_entries_never_crash_the_machine() {
     machine.memory = Memory::Keeps;
     let mut decoded = 0;
     for _ in 0..20_000 {
-        let mut bytes = dice.pick(&seeds).clone();
-        for _ in 0..=dice.below(4) {
-            let at = dice.below(bytes.len());
-            bytes[at] = u8::try_from(dice.below(256)).unwrap();
+        let mut bytes = rng.pick(&seeds).clone();
+        for _ in 0..=rng.below(4) {
+            let at = rng.below(bytes.len());
+            bytes[at] = u8::try_from(rng.below(256)).unwrap();
         }
         if let Ok(Entry { command: Some(command), .. }) = Entry::decode(bytes.as_slice()) {
             machine.apply(command);

@@ -10,11 +10,15 @@ use crate::script::Script;
 #[test]
 fn each_transcript_matches_its_recorded_output() {
     for (file, text) in transcripts() {
-        let found = tell(&text);
+        let found = run_transcript(&text);
         if std::env::var_os("UPDATE").is_some() {
             write(&file, &found);
         } else {
-            assert!(found == text, "{} tells another story (UPDATE=1 rewrites it):\n{found}", file.display());
+            assert!(
+                found == text,
+                "{} has different output (UPDATE=1 rewrites it):\n{found}",
+                file.display()
+            );
         }
     }
 }
@@ -37,11 +41,11 @@ fn write(file: &Path, text: &str) {
 }
 
 /// Runs a transcript's commands and returns the output.
-pub(crate) fn tell(text: &str) -> String {
+pub(crate) fn run_transcript(text: &str) -> String {
     play(&mut Script::new(), text)
 }
 
-/// Like [`tell`], on a script that the caller can inspect afterwards.
+/// Like [`run_transcript`], on a script that the caller can inspect afterwards.
 pub(crate) fn play(script: &mut Script, text: &str) -> String {
     let mut found = String::new();
     for block in text.trim_end().split("\n\n") {

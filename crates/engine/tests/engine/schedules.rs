@@ -65,7 +65,7 @@ pub(crate) fn command(words: &Words, known: Option<&ScheduleView>, now: Moment) 
 }
 
 pub(crate) fn schedules(views: &[ScheduleView]) -> String {
-    let told = |view: &ScheduleView| {
+    let describe = |view: &ScheduleView| {
         let time = |at: Option<engine::time::Timestamp>| at.map_or("never".to_owned(), |at| at.to_string());
         let paused = view.paused.as_ref().map_or(String::new(), |reason| format!(", paused: {reason}"));
         format!(
@@ -77,7 +77,7 @@ pub(crate) fn schedules(views: &[ScheduleView]) -> String {
             view.skipped
         )
     };
-    views.iter().map(told).collect()
+    views.iter().map(describe).collect()
 }
 
 fn reply(effects: &Effects) -> Option<&Reply> {

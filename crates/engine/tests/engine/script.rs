@@ -60,7 +60,7 @@ impl Script {
     /// Runs one line and returns its output.
     pub(crate) fn run(&mut self, line: &str) -> String {
         let words = Words::parse(line);
-        let told = match words.verb() {
+        let output = match words.verb() {
             "turn" => self.hand_out(words.id()),
             "show" if words.id().starts_with('@') => self.show_entity(words.id()),
             "show" => self.show(words.id()),
@@ -119,12 +119,12 @@ impl Script {
             }
         };
         self.machine.check();
-        told
+        output
     }
 
     fn apply(&mut self, command: Command) -> String {
         let (effects, _) = self.machine.apply(command);
-        self.tell(&effects)
+        self.format_effects(&effects)
     }
 
     /// Completes every dispatched activity in one entry.
@@ -135,13 +135,13 @@ impl Script {
         self.apply(Command::CompleteActivities(CompleteActivities { outcomes: outcomes.collect() }))
     }
 
-    fn tell(&mut self, effects: &Effects) -> String {
-        let mut told = String::new();
+    fn format_effects(&mut self, effects: &Effects) -> String {
+        let mut output = String::new();
         for effect in effects.iter() {
             self.remember(effect);
-            writeln!(told, "{}", words::effect(effect)).unwrap();
+            writeln!(output, "{}", words::effect(effect)).unwrap();
         }
-        told
+        output
     }
 
     fn remember(&mut self, effect: &Effect) {
@@ -255,18 +255,18 @@ impl Script {
         let Some(turn) = self.machine.ask(|rows| view::turn(rows, &instance, epoch, now, 4 << 20)) else {
             return "no turn\n".to_owned();
         };
-        let mut told = format!("turn {} at {}, delivers {}\n", turn.turn, turn.started_at, turn.delivered);
+        let mut output = format!("turn {} at {}, delivers {}\n", turn.turn, turn.started_at, turn.delivered);
         let past: Vec<u8> = turn.past.concat();
         for event in words::past_events(&past) {
-            writeln!(told, "  past {}", words::event(&event)).unwrap();
+            writeln!(output, "  past {}", words::event(&event)).unwrap();
         }
         for event in &turn.new_events {
             let event = HistoryEvent::decode(event.clone()).unwrap();
-            writeln!(told, "  new {}", words::event(&event)).unwrap();
+            writeln!(output, "  new {}", words::event(&event)).unwrap();
         }
         let token = TokenEpoch { lineage: epoch.lineage.0, lease: epoch.lease.0, term: epoch.term };
         self.turns.insert(id.to_owned(), (turn, token));
-        told
+        output
     }
 
     fn answer(&mut self, words: &Words, line: &str) -> Command {
@@ -275,7 +275,7 @@ impl Script {
         let now = self.machine.at;
         let actions = actions.split(" ; ").filter(|text| !text.trim().is_empty());
         Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
-            lock_way: words.get("way").map_or(LockWay::Straight, |_| LockWay::FromOrchestration).into(),
+            lock_way: words.get("way").map_or(LockRoute::Straight, |_| LockRoute::FromOrchestration).into(),
             instance: words.id().to_owned(),
             execution: turn.execution.to_string(),
             epoch,
@@ -312,13 +312,13 @@ impl Script {
             return "no batch\n".to_owned();
         };
         let state = batch.state.clone().unwrap_or_else(|| "(none)".to_owned());
-        let mut told = format!("batch {} of {} with state {state}\n", batch.turn, batch.execution);
+        let mut output = format!("batch {} of {} with state {state}\n", batch.turn, batch.execution);
         for event in &batch.operations {
-            writeln!(told, "  {}", words::event(&HistoryEvent::decode(event.clone()).unwrap())).unwrap();
+            writeln!(output, "  {}", words::event(&HistoryEvent::decode(event.clone()).unwrap())).unwrap();
         }
         let token = TokenEpoch { lineage: epoch.lineage.0, lease: epoch.lease.0, term: epoch.term };
         self.batches.insert(id.to_owned(), (batch, token));
-        told
+        output
     }
 
     fn batch_answer(&mut self, words: &Words, line: &str) -> Command {
@@ -365,24 +365,24 @@ impl Script {
             modified_to: words.get("to").map(|at| words::moment(&at).into()),
             kind: if words.has("transient") { EntitiesKind::All } else { EntitiesKind::WithState },
         };
-        let (mut told, mut after) = (String::new(), None);
+        let (mut output, mut after) = (String::new(), None);
         loop {
             let page = self.machine.ask(|rows| view::entities(rows, &filter, after.as_ref(), 2));
-            page.entities.iter().for_each(|view| told.push_str(&entity_words::entity(view)));
+            page.entities.iter().for_each(|view| output.push_str(&entity_words::entity(view)));
             after = page.next;
             if after.is_none() {
-                return told;
+                return output;
             }
         }
     }
 
     fn locks(&mut self) -> String {
         let locks = self.machine.ask(|rows| view::locks(rows, None, 100));
-        let mut told: String = locks.iter().map(entity_words::locked).collect();
+        let mut output: String = locks.iter().map(entity_words::locked).collect();
         for section in waits::circle(&locks) {
-            writeln!(told, "in a circle: {}", entity_words::holder(section)).unwrap();
+            writeln!(output, "in a circle: {}", entity_words::holder(section)).unwrap();
         }
-        told
+        output
     }
 
     fn remembered(&self, words: &Words) -> (ActivityKey, i32, String, TokenEpoch) {
@@ -442,18 +442,18 @@ impl Script {
 
     /// Delivers and acknowledges messages until none remain.
     fn messages(&mut self) -> String {
-        let mut told = String::new();
+        let mut output = String::new();
         loop {
-            let said = self.outbox();
-            if said.is_empty() {
-                return told;
+            let text = self.outbox();
+            if text.is_empty() {
+                return output;
             }
-            told.push_str(&said);
-            told.push_str(&self.deliver(&Words::parse("deliver")));
-            let last = said.lines().last().and_then(|line| line.split(' ').next());
+            output.push_str(&text);
+            output.push_str(&self.deliver(&Words::parse("deliver")));
+            let last = text.lines().last().and_then(|line| line.split(' ').next());
             let acknowledged = format!("acknowledge {}", last.expect("a message has a number"));
             let command = self.command(&Words::parse(&acknowledged), &acknowledged);
-            told.push_str(&self.apply(command));
+            output.push_str(&self.apply(command));
         }
     }
 
@@ -492,16 +492,16 @@ impl Script {
         let found = self.machine.outstanding();
         let mut effects = Effects::none();
         found.into_iter().for_each(|effect| effects.push(effect));
-        self.tell(&effects)
+        self.format_effects(&effects)
     }
 
     fn follow(&mut self) -> String {
-        let mut told = String::new();
+        let mut output = String::new();
         while let Some(command) = self.follow_ups.pop() {
-            writeln!(told, "{}", words::command(&command)).unwrap();
-            told.push_str(&self.apply(command));
+            writeln!(output, "{}", words::command(&command)).unwrap();
+            output.push_str(&self.apply(command));
         }
-        told
+        output
     }
 
     fn show(&mut self, id: &str) -> String {
@@ -514,7 +514,7 @@ impl Script {
 
     fn history(&mut self, id: &str) -> String {
         let id = InstanceId::parse(id).unwrap();
-        let mut told = String::new();
+        let mut output = String::new();
         let mut cursor = Some(0);
         while let Some(at) = cursor {
             let Some(page) = self.machine.ask(|rows| view::history(rows, &id, at, 3)) else {
@@ -523,11 +523,11 @@ impl Script {
             for recorded in page.events {
                 let event = HistoryEvent::decode(recorded.event).unwrap();
                 let audience = if recorded.visible { "" } else { " (for people)" };
-                writeln!(told, "{}{audience}", words::event(&event)).unwrap();
+                writeln!(output, "{}{audience}", words::event(&event)).unwrap();
             }
             cursor = page.next;
         }
-        told
+        output
     }
 
     fn counts(&mut self) -> String {
@@ -537,9 +537,9 @@ impl Script {
             let count = counts.by_status.get(&status).copied().filter(|count| *count > 0)?;
             Some(format!("{status:?} {count}\n"))
         });
-        let mut told: String = by_status.collect();
-        writeln!(told, "stuck {}, orphans {orphans}", counts.stuck).unwrap();
-        told
+        let mut output: String = by_status.collect();
+        writeln!(output, "stuck {}, orphans {orphans}", counts.stuck).unwrap();
+        output
     }
 }
 

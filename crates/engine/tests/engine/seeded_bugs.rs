@@ -7,18 +7,20 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use engine::mutants;
 
-use crate::scenarios::{tell, transcripts};
+use crate::scenarios::{run_transcript, transcripts};
 use crate::{catalog, models, overlay, recovery};
 
-fn tells_otherwise(text: &str, tell: fn(&str) -> String) -> bool {
-    catch_unwind(AssertUnwindSafe(|| tell(text))).ok().as_deref() != Some(text)
+fn transcript_differs(text: &str, transcript_of: fn(&str) -> String) -> bool {
+    catch_unwind(AssertUnwindSafe(|| transcript_of(text))).ok().as_deref() != Some(text)
 }
 
 fn is_seen() -> bool {
     catch_unwind(recovery::basic_rules).is_err()
         || catch_unwind(overlay::basic_rules).is_err()
-        || catalog::TRANSCRIPTS.iter().any(|name| tells_otherwise(&catalog::transcript(name), catalog::tell))
-        || transcripts().iter().any(|(_, text)| tells_otherwise(text, tell))
+        || catalog::TRANSCRIPTS
+            .iter()
+            .any(|name| transcript_differs(&catalog::transcript(name), catalog::run_transcript))
+        || transcripts().iter().any(|(_, text)| transcript_differs(text, run_transcript))
         || !matches!(catch_unwind(models::seed_sets::explore), Ok(Ok(_)))
         || !matches!(catch_unwind(models::serving::explore), Ok(Ok(_)))
         || !matches!(catch_unwind(models::lease::explore), Ok(Ok(_)))
@@ -27,10 +29,10 @@ fn is_seen() -> bool {
 #[test]
 fn every_seeded_bug_is_detected() {
     mutants::activate(None).unwrap();
-    assert!(!is_seen(), "without a bug every transcript tells its own story");
+    assert!(!is_seen(), "without a bug every transcript matches");
     for name in mutants::ALL {
         mutants::activate(Some(name)).unwrap();
-        assert!(is_seen(), "nobody sees {name}");
+        assert!(is_seen(), "no test detects {name}");
     }
     mutants::activate(None).unwrap();
 }

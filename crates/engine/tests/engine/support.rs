@@ -47,8 +47,16 @@ impl Clone for Machine {
 impl Machine {
     pub(crate) fn new(memory: Memory) -> Self {
         let id = LogId { term: 1, index: 0 };
-        let (at, edition) = (Timestamp::new(1_000, 0), engine::catalog::EDITION);
-        Self { rows: WorkingSet::new(), store: BTreeMap::new(), memory, id, at, edition, log: Vec::new() }
+        let (at, cluster_version) = (Timestamp::new(1_000, 0), engine::catalog::EDITION);
+        Self {
+            rows: WorkingSet::new(),
+            store: BTreeMap::new(),
+            memory,
+            id,
+            at,
+            edition: cluster_version,
+            log: Vec::new(),
+        }
     }
 
     /// With its first entry applied: partition 0 of 1.
@@ -63,7 +71,7 @@ impl Machine {
     }
 
     pub(crate) fn load(&mut self, needs: &Needs) {
-        assert!(!needs.is_empty(), "a question without an answer that needs nothing");
+        assert!(!needs.is_empty(), "a query returned neither a result nor missing rows");
         for key in &needs.keys {
             let value = self.store.get(key.as_bytes()).cloned();
             self.rows.load(key.clone(), value).unwrap();
@@ -79,22 +87,22 @@ impl Machine {
     }
 
     /// Retries a query, loading rows, until none are missing.
-    pub(crate) fn ask<T>(&mut self, question: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
+    pub(crate) fn ask<T>(&mut self, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
         for _ in 0..10_000 {
-            match question(&self.rows) {
+            match query(&self.rows) {
                 Ok(answer) => return answer,
                 Err(needs) => self.load(&needs),
             }
         }
-        panic!("needs without end");
+        panic!("row loading does not terminate");
     }
 
     /// How many attempts a query needs with a cold cache.
-    pub(crate) fn rounds<T>(&self, question: impl Fn(&WorkingSet) -> Result<T, Needs>) -> usize {
+    pub(crate) fn rounds<T>(&self, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> usize {
         let count = std::cell::Cell::new(0);
         self.clone().ask(|rows| {
             count.set(count.get() + 1);
-            question(rows)
+            query(rows)
         });
         count.get()
     }
@@ -197,9 +205,9 @@ pub(crate) fn raise_epoch() -> Command {
 
 /// Small and deterministic (xorshift64*): the same seed gives the same run.
 #[derive(Debug, Clone)]
-pub(crate) struct Dice(u64);
+pub(crate) struct TestRng(u64);
 
-impl Dice {
+impl TestRng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }

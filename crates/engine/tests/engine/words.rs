@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use engine::event::*;
-use engine::partition::command::{self as command, Command, LockWay, Message, MessageBody, Moment};
+use engine::partition::command::{self as command, Command, LockRoute, Message, MessageBody, Moment};
 use engine::partition::effect::{Effect, Growth, Reply};
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
@@ -149,11 +149,11 @@ pub(crate) fn text(value: Option<&String>) -> String {
 
 pub(crate) fn details(failure: Option<&FailureDetails>) -> String {
     let Some(failure) = failure else { return "(none)".to_owned() };
-    let mut told = format!("{}: {}", failure.error_type, failure.error_message);
+    let mut output = format!("{}: {}", failure.error_type, failure.error_message);
     if let Some(inner) = &failure.inner_failure {
-        write!(told, " <- {}", details(Some(inner))).unwrap();
+        write!(output, " <- {}", details(Some(inner))).unwrap();
     }
-    told
+    output
 }
 
 /// Decodes the field-3 bytes that go into a work item as they are.
@@ -166,7 +166,7 @@ pub(crate) fn past_events(bytes: &[u8]) -> Vec<HistoryEvent> {
         hidden: Vec<Vec<u8>>,
     }
     let request = Request::decode(bytes).unwrap();
-    assert!(request.hidden.is_empty(), "a worker is sent what is for people only");
+    assert!(request.hidden.is_empty(), "a worker received a display-only event");
     request.past_events
 }
 
@@ -293,7 +293,7 @@ pub(crate) fn command(command: &Command) -> String {
 }
 
 pub(crate) fn message(message: &Message) -> String {
-    match message.body.as_ref().expect("a message says something") {
+    match message.body.as_ref().expect("a message has a body") {
         MessageBody::StartChild(m) => {
             format!("start child {} {} of {}", m.instance, m.name, m.parent.instance)
         }
@@ -318,10 +318,10 @@ pub(crate) fn message(message: &Message) -> String {
             text(m.result.output.as_ref()),
             details(m.result.failure.as_ref())
         ),
-        MessageBody::LockEntities(m) if m.way() == LockWay::ToOrchestration => {
+        MessageBody::LockEntities(m) if m.way() == LockRoute::ToOrchestration => {
             format!("lock request back to {}", m.section.instance)
         }
-        MessageBody::CancelLocks(m) if m.request.way() == LockWay::ToOrchestration => {
+        MessageBody::CancelLocks(m) if m.request.way() == LockRoute::ToOrchestration => {
             format!("cancellation back to {}", m.request.section.instance)
         }
         MessageBody::LockEntities(m) => {
@@ -344,16 +344,16 @@ pub(crate) fn message(message: &Message) -> String {
 }
 
 pub(crate) fn instance(view: &InstanceView) -> String {
-    let mut told = format!("{} {:?}, waits for {:?}\n", view.instance, view.status, view.waiting);
+    let mut output = format!("{} {:?}, waits for {:?}\n", view.instance, view.status, view.waiting);
     let version = view.version.clone().unwrap_or_default();
     writeln!(
-        told,
+        output,
         "  {} {version} execution {} turn {} inbox {} history {}",
         view.name, view.execution, view.turn, view.inbox, view.history_events
     )
     .unwrap();
     writeln!(
-        told,
+        output,
         "  input {} output {} status {}",
         text(view.input.as_ref()),
         text(view.output.as_ref()),
@@ -361,9 +361,9 @@ pub(crate) fn instance(view: &InstanceView) -> String {
     )
     .unwrap();
     if let Some(failure) = &view.failure {
-        writeln!(told, "  failure {}", details(Some(failure))).unwrap();
+        writeln!(output, "  failure {}", details(Some(failure))).unwrap();
     }
-    writeln!(told, "  created {} completed {:?}", view.created, view.completed.map(|at| at.to_string()))
+    writeln!(output, "  created {} completed {:?}", view.created, view.completed.map(|at| at.to_string()))
         .unwrap();
-    told
+    output
 }

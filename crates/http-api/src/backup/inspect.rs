@@ -10,7 +10,7 @@ use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::partition::maintenance::Barrier;
 use futures_util::future::join_all;
-use operations::backup::{Against, SAMPLES, Selector, report};
+use operations::backup::{DiffTarget, SAMPLES, Selector, report};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -159,13 +159,13 @@ async fn diff(
     app.allow(Action::Read, Resource::Hub(&other))?;
     let against = if against_at.is_some() {
         let archive = source.archive.filter(|_| other == hub);
-        Against::Cut(staged_selector(
+        DiffTarget::Cut(staged_selector(
             &app,
             &other,
             &BackupSource { at: against_at, from: source.from, archive },
         )?)
     } else {
-        Against::Live(other)
+        DiffTarget::Live(other)
     };
     tasks::start(&app, |service, meter| async move {
         let diff = service.diff(&selector, against, samples, meter).await?;

@@ -17,7 +17,7 @@ pub(super) fn node(view: &NodeView, layout: &Layout, loads: &Loads) -> ClusterNo
     let Layout { absent, heard_at, .. } = layout;
     let absence = absent.nodes.get(&view.id);
     let wall = |at: Duration| rfc3339::since_1970((*heard_at + at).saturating_sub(absent.at));
-    let said = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
     ClusterNode {
         cached_at: None,
         id: view.id.0,
@@ -29,9 +29,9 @@ pub(super) fn node(view: &NodeView, layout: &Layout, loads: &Loads) -> ClusterNo
         },
         witness: view.witness,
         address: view.address.clone(),
-        fault_domain: said(&view.fault_domain),
-        upgrade_domain: said(&view.upgrade_domain),
-        site: said(&view.site),
+        fault_domain: non_empty(&view.fault_domain),
+        upgrade_domain: non_empty(&view.upgrade_domain),
+        site: non_empty(&view.site),
         labels: view.labels.clone(),
         replicas: loads.get(&view.id).copied().unwrap_or(0),
         capacity: view.capacity,

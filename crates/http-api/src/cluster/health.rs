@@ -61,7 +61,7 @@ async fn show(
     let work = OptionFuture::from(app.node().ok().map(|node| Box::pin(node.diagnose_work())));
     let services =
         OptionFuture::from(app.node().ok().map(|node| Box::pin(operations::hosting::health(node))));
-    let (services, heard, reports, locks, diagnosis, work) = tokio::join!(
+    let (services, layout_result, reports, locks, diagnosis, work) = tokio::join!(
         services,
         app.api.layout_or_cached(VotersOf::All),
         app.api.reports(),
@@ -69,12 +69,12 @@ async fn show(
         diagnosed,
         work
     );
-    let (layout, heard_at) = heard?;
+    let (layout, received_at) = layout_result?;
     let (locks, leases) = (locks?, app.api.cached_leases()?);
     let (node, node_findings) = app.api.findings()?;
     let inputs = HealthInputs {
         layout,
-        cached_at: heard_at,
+        cached_at: received_at,
         reports: reports.ok(),
         locks,
         leases,
@@ -95,10 +95,10 @@ fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, 
         ));
     }
     let none = || {
-        let told = format!(
+        let message = format!(
             "subject {subject:?} must be one of cluster, catalog, node/NAME, hub/NAME, hub/NAME/PARTITION"
         );
-        Problem::new(&codes::REPORT_NOT_FOUND, told)
+        Problem::new(&codes::REPORT_NOT_FOUND, message)
     };
     let kind = match subject.split('/').collect::<Vec<_>>()[..] {
         ["cluster"] => Kind::Cluster,

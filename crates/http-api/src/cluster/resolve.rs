@@ -21,7 +21,7 @@ use crate::problem::Problem;
 use crate::route_table::{Route, declare_routes, route};
 
 fn selected_partitions(query: &ResolveQuery, hub: &HubView) -> Result<Vec<PartitionId>, Problem> {
-    let mut meant: Vec<PartitionId> = match query.name.as_deref() {
+    let mut selected: Vec<PartitionId> = match query.name.as_deref() {
         None => (0..hub.partitions).map(PartitionId).collect(),
         Some(name) => {
             let id =
@@ -29,12 +29,12 @@ fn selected_partitions(query: &ResolveQuery, hub: &HubView) -> Result<Vec<Partit
             vec![id.partition(hub.partitions)]
         }
     };
-    meant.retain(|partition| query.partition.is_none_or(|number| partition.0 == number));
-    if meant.is_empty() {
-        let told = format!("{:?} has no such partition, or the name belongs to a different one", hub.name);
-        return Err(Problem::new(&codes::PARTITION_NOT_FOUND, told));
+    selected.retain(|partition| query.partition.is_none_or(|number| partition.0 == number));
+    if selected.is_empty() {
+        let message = format!("{:?} has no such partition, or the name belongs to a different one", hub.name);
+        return Err(Problem::new(&codes::PARTITION_NOT_FOUND, message));
     }
-    Ok(meant)
+    Ok(selected)
 }
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -56,22 +56,22 @@ async fn resolve(
     Params(query): Params<ResolveQuery>,
 ) -> Result<JsonBody<ResolvedPartitions>, Problem> {
     app.allow(Action::Read, Resource::Hub(&name))?;
-    let mut layout = match app.api.layout_heard_last().filter(|layout| find_hub(layout, &name).is_ok()) {
+    let mut layout = match app.api.last_known_layout().filter(|layout| find_hub(layout, &name).is_ok()) {
         Some(layout) => layout,
         // The hub may be new. Only the catalog can confirm that it does not exist.
         None => app.node()?.layout().await?,
     };
     let hub = find_hub(&layout, &name)?;
-    let (id, meant) = (hub.id, selected_partitions(&query, hub)?);
+    let (id, selected) = (hub.id, selected_partitions(&query, hub)?);
     if let Some(node) = &query.not_at {
         let node = find_node(&layout, node)?.id;
         let gateway = app.node()?.gateway();
-        let routes = Vec::from_iter(meant.iter().map(|partition| gateway.route((id, *partition))));
+        let routes = Vec::from_iter(selected.iter().map(|partition| gateway.route((id, *partition))));
         futures_util::future::join_all(routes.iter().map(|route| route.await_other_than(node))).await;
-        let (anew, heard_at) = app.api.layout_or_cached(VotersOf::Catalog).await?;
-        layout = Layout { heard_at: heard_at.unwrap_or(anew.heard_at), ..anew };
+        let (fresh, received_at) = app.api.layout_or_cached(VotersOf::Catalog).await?;
+        layout = Layout { heard_at: received_at.unwrap_or(fresh.heard_at), ..fresh };
     }
-    let placements = meant.into_iter().filter_map(|partition| layout.placement(id, partition));
+    let placements = selected.into_iter().filter_map(|partition| layout.placement(id, partition));
     let partitions = placements.map(|placement| convert::partition(placement, &layout)).collect();
     Ok(JsonBody(ResolvedPartitions {
         schema: SCHEMA,

@@ -251,7 +251,7 @@ async fn move_leader(
     Params(MoveLeaderQuery { to }): Params<MoveLeaderQuery>,
 ) -> Result<JsonBody<Partition>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let LeaseStatus { lease, layout, .. } = app.api.sight_of_lease(hub.clone()).await?;
+    let LeaseStatus { lease, layout, .. } = app.api.read_lease_status(hub.clone()).await?;
     let group = (HubId(lease.hub), PartitionId(number));
     let none = || Problem::new(&codes::PARTITION_NOT_FOUND, format!("{hub:?} has no partition {number}"));
     let placement = layout.placement(group.0, group.1).ok_or_else(none)?;

@@ -157,7 +157,7 @@ fn node_is_removed_once_no_partition_needs_it_and_its_queued_writes_are_sent() {
     assert_eq!(
         removal_blocker(&layout, false).unwrap(),
         format!("the catalog {needed}"),
-        "nobody could be asked"
+        "no node was reachable"
     );
     layout.voters.extend([(catalog, vec![1]), (orders, vec![1, 2, 3])]);
     assert_eq!(removal_blocker(&layout, true).unwrap(), format!("orders/0 {needed}"));
@@ -310,7 +310,7 @@ fn health_distinguishes_a_failed_wal_from_an_unreachable_node() {
 
 #[test]
 fn replica_move_is_healthy_while_the_old_replica_is_a_reachable_voter() {
-    for (voters, silent, is_well) in
+    for (voters, silent, is_healthy) in
         [(vec![1, 2, 4], None, true), (vec![1, 2, 4], Some(4), false), (vec![1, 2], None, false)]
     {
         // Replica 3 is replacing replica 4, which is on a fourth node.
@@ -319,7 +319,7 @@ fn replica_move_is_healthy_while_the_old_replica_is_a_reachable_voter() {
         layout.hubs[0].survive = Survive::Host;
         layout.placements[0].left = vec![NodeId(4)];
         let found = found_of(layout, "hub/orders/0");
-        assert_eq!(found.is_empty(), is_well, "{found:?}");
+        assert_eq!(found.is_empty(), is_healthy, "{found:?}");
     }
 }
 
@@ -393,11 +393,11 @@ fn node_with_unknown_queued_writes_is_removed_only_by_force() {
     layout.placements[1].replicas.truncate(2);
     layout.voters.extend([((HubId(0), PartitionId(0)), vec![1]), ((HubId(1), PartitionId(0)), vec![1, 2])]);
     let unknown = "n3 has not reported whether it has queued writes";
-    assert_eq!(removal_blocker(&layout, false).unwrap(), unknown, "it was never heard");
+    assert_eq!(removal_blocker(&layout, false).unwrap(), unknown, "it was never reachable");
     layout.queued.insert(NodeId(3), 0);
     assert_eq!(removal_blocker(&layout, false), None);
     layout.absent.nodes.insert(NodeId(3), Absence { since: std::time::Duration::ZERO, replaced_at: None });
-    assert_eq!(removal_blocker(&layout, false).unwrap(), unknown, "it is not heard any more");
+    assert_eq!(removal_blocker(&layout, false).unwrap(), unknown, "it is no longer reachable");
     assert_eq!(removal_blocker(&layout, true), None);
 }
 

@@ -101,7 +101,7 @@ pub(super) async fn read(
         }
         match page.next {
             Some(next) if events.len() < count => after = Some(next),
-            Some(_) | None => return Ok(Some(told(events, found.status))),
+            Some(_) | None => return Ok(Some(exposed_events(events, found.status))),
         }
     }
 }
@@ -114,7 +114,7 @@ fn too_large(limit: &str) -> Refused {
 /// Index of each pending task, by scheduling event type and task ID.
 type Tasks = HashMap<(String, Option<i32>), usize>;
 
-fn told(events: Vec<HistoryItem>, status: Status) -> Vec<HistoryItem> {
+fn exposed_events(events: Vec<HistoryItem>, status: Status) -> Vec<HistoryItem> {
     let mut items: Vec<Option<HistoryItem>> = Vec::with_capacity(events.len());
     let mut open = Tasks::new();
     for mut item in events {
@@ -170,10 +170,10 @@ fn plain(event: HistoryEvent, results: bool) -> HistoryItem {
         event.kind.as_str(),
         "TaskCompleted" | "SubOrchestrationInstanceCompleted" | "ExecutionCompleted"
     );
-    let said = matches!(event.kind.as_str(), "ExecutionSuspended" | "ExecutionResumed");
+    let has_reason = matches!(event.kind.as_str(), "ExecutionSuspended" | "ExecutionResumed");
     let (reason, details) = match event.failure {
         Some(failure) => (Some(failure.message), failure.stack_trace),
-        None if said => (event.value.as_deref().map(words), None),
+        None if has_reason => (event.value.as_deref().map(words), None),
         None => (None, None),
     };
     let failed = reason.as_deref().map(|message| stored_json(&quoted(message)));

@@ -31,7 +31,7 @@ use crate::server_errors::unavailable;
 use crate::{App, guard};
 
 /// Concurrent purges per request.
-const AT_ONCE: usize = 64;
+const CONCURRENCY_MAX: usize = 64;
 /// After this long, a filtered purge returns its partial count before a client or proxy times out. Repeating
 /// the request continues the purge.
 const TIME_MAX: Duration = Duration::from_secs(20);
@@ -136,7 +136,7 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
     let bulk = app.hub(&hub).await?.bulk().clone();
     let begun = app.api.monotonic();
     loop {
-        let page = app.api.instances(hub.clone(), filter.clone(), after, AT_ONCE).await?;
+        let page = app.api.instances(hub.clone(), filter.clone(), after, CONCURRENCY_MAX).await?;
         count += bulk.run(purge_page(app, &hub, &page.instances, &only)).await.map_err(unavailable)??;
         let is_over = app.api.monotonic().saturating_sub(begun) >= TIME_MAX;
         match page.next {

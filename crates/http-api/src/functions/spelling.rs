@@ -18,18 +18,18 @@ pub(crate) async fn as_routed(mut request: Request) -> Request {
 fn respelt(method: &Method, uri: &Uri) -> Option<Uri> {
     let path = uri.path();
     path.get(..BASE.len()).filter(|base| base.eq_ignore_ascii_case(BASE))?;
-    let mut said: Vec<&str> = path.strip_suffix('/').unwrap_or(path).split('/').collect();
+    let mut segments: Vec<&str> = path.strip_suffix('/').unwrap_or(path).split('/').collect();
     // Clients signal an entity with an empty key this way. A `GET` on the same path is a list.
     if method == Method::POST
         && path.ends_with('/')
-        && filled(&format!("{BASE}/entities/{{name}}"), &said).is_some()
+        && filled(&format!("{BASE}/entities/{{name}}"), &segments).is_some()
     {
-        said.push("$");
+        segments.push("$");
     }
     let mut routed = TABLE
         .permits
         .iter()
-        .find_map(|(_, route, _)| filled(route, &said))
+        .find_map(|(_, route, _)| filled(route, &segments))
         .filter(|routed| routed != path)?;
     routed.extend(uri.query().into_iter().flat_map(|query| ["?", query]));
     let mut parts = uri.clone().into_parts();

@@ -65,7 +65,7 @@ async fn send_with_worker(api: &Api, request: http::Request<Body>) -> Reached {
 /// The response with midnight for every time of day, and a fixed id for a generated one.
 fn normalized(response: &Reached) -> String {
     let mut text = String::new();
-    tell(&mut text, response);
+    append_outcome(&mut text, response);
     let body: Value = serde_json::from_str(&response.text).unwrap_or_default();
     if let Some(id) = body["id"].as_str().filter(|id| id.len() == 32) {
         text = text.replace(id, "0123456789abcdef0123456789abcdef");
@@ -80,22 +80,22 @@ fn normalized(response: &Reached) -> String {
 /// Sends a transcript's requests, and returns it with the actual responses.
 async fn played(transcript: &str) -> String {
     let mut api = populated().await;
-    let mut told = String::new();
+    let mut output = String::new();
     for block in transcript.split("\n\n").map(str::trim).filter(|block| !block.is_empty()) {
         let sent: Vec<&str> = block.lines().filter(|line| !line.starts_with('<')).collect();
-        let said: Vec<&str> = sent.iter().filter_map(|line| line.strip_prefix("> ")).collect();
-        told.push_str(&sent.join("\n"));
-        told.push('\n');
-        if let Some((line, rest)) = said.split_first() {
+        let request_lines: Vec<&str> = sent.iter().filter_map(|line| line.strip_prefix("> ")).collect();
+        output.push_str(&sent.join("\n"));
+        output.push('\n');
+        if let Some((line, rest)) = request_lines.split_first() {
             let response = send_with_worker(&api, parsed(line, rest)).await;
-            told.push_str(&normalized(&response));
+            output.push_str(&normalized(&response));
             if response.status.is_success() && !line.starts_with("GET") {
                 api = populated().await;
             }
         }
-        told.push('\n');
+        output.push('\n');
     }
-    told
+    output
 }
 
 /// Every instance of the default hub, with its status and number of unprocessed events.
@@ -128,11 +128,11 @@ fn parsed(line: &str, rest: &[&str]) -> http::Request<Body> {
     building.body(Body::from(body)).expect("a request")
 }
 
-fn tell(told: &mut String, reached: &Reached) {
-    let _infallible = writeln!(told, "< {}", reached.status.as_u16());
+fn append_outcome(output: &mut String, reached: &Reached) {
+    let _infallible = writeln!(output, "< {}", reached.status.as_u16());
     for name in HEADERS {
         if let Some(value) = reached.headers.get(name) {
-            let _infallible = writeln!(told, "< {name}: {}", value.to_str().expect("headers are text"));
+            let _infallible = writeln!(output, "< {name}: {}", value.to_str().expect("headers are text"));
         }
     }
     let body = match serde_json::from_str::<Value>(&reached.text) {
@@ -142,7 +142,7 @@ fn tell(told: &mut String, reached: &Reached) {
         }
         Ok(_) | Err(_) => reached.text.clone(),
     };
-    body.lines().for_each(|line| told.push_str(&format!("< {line}\n")));
+    body.lines().for_each(|line| output.push_str(&format!("< {line}\n")));
 }
 
 #[expect(clippy::disallowed_methods, reason = "a test reads and writes files of the repository")]

@@ -52,7 +52,7 @@ async fn show(
     read_mode: ReadMode,
 ) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let (status, as_of) = read_mode.read_catalog(&app, app.api.sight_of_lease(hub.clone())).await?;
+    let (status, as_of) = read_mode.read_catalog(&app, app.api.read_lease_status(hub.clone())).await?;
     Ok(JsonBody(HubLease { as_of, ..lease_views::lease(&status.lease, &hub) }))
 }
 
@@ -70,7 +70,7 @@ async fn changes(
 ) -> Result<JsonBody<LeaseReceiptList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let read = Box::pin(async {
-        let status = app.api.sight_of_lease(hub.clone()).await?;
+        let status = app.api.read_lease_status(hub.clone()).await?;
         Ok(app.node()?.catalog().lease_and_changes(HubId(status.lease.hub)).await?)
     });
     let ((_, changes), as_of) = read_mode.read_catalog(&app, read).await?;
@@ -134,7 +134,7 @@ async fn policy(
     Json(new): Json<NewLeasePolicy>,
 ) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let LeaseStatus { mut lease, layout, .. } = app.api.sight_of_lease(hub.clone()).await?;
+    let LeaseStatus { mut lease, layout, .. } = app.api.read_lease_status(hub.clone()).await?;
     new.drain.iter().try_for_each(|site| check_site(&layout, site))?;
     let revoked = new.revoke.as_ref().map(|of| &of.site).filter(|site| !site.is_empty());
     let taken_back: Vec<String> = new.resume.iter().chain(revoked).cloned().collect();
@@ -185,7 +185,7 @@ pub(super) async fn set_policy(
             Err(refused) if tries < POLICY_TRIES_MAX && *refused.code() == codes::LEASE_CANNOT_MOVE => {
                 refused
             }
-            told => return told,
+            outcome => return outcome,
         };
         let (now, _) = app.node()?.catalog().lease_and_changes(HubId(read.hub)).await?;
         if now.version == read.version || now.policy != read.policy {
@@ -206,7 +206,7 @@ pub(super) async fn set_policy(
 )]
 async fn approve(State(app): State<App>, HubPath(hub): HubPath) -> Result<JsonBody<HubLease>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let lease = app.api.sight_of_lease(hub.clone()).await?.lease;
+    let lease = app.api.read_lease_status(hub.clone()).await?.lease;
     let by = app.caller()?.name().to_owned();
     let command = NoteReturn { hub: lease.hub, version: lease.version, is_approved: true, by };
     let lease = lease_move::change(app.node()?, &app.caller()?, Command::NoteReturn(command)).await?;

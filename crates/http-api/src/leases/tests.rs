@@ -29,7 +29,7 @@ async fn standby() -> Api {
 }
 
 async fn lease_of(api: &Api) -> Lease {
-    api.node.sight_of_lease("orders").await.unwrap().unwrap().lease
+    api.node.read_lease_status("orders").await.unwrap().unwrap().lease
 }
 
 async fn begin_move(api: &Api, to: &str, cause: LeaseCause) {
@@ -142,8 +142,9 @@ fn replica_on_an_unreachable_node_cannot_lead_even_if_its_site_is_up() {
     let empty = NodeView { id: NodeId(9), ..status.layout.nodes[2].clone() };
     status.layout.nodes.push(empty);
     status.up.insert(NodeId(9));
-    let told = handover::Blocker::ReplicasUnreachable { site: r#"site "north""#.to_owned(), partitions: 1 };
-    assert_eq!(handover::check_site_eligible(&status, to).blockers, [told]);
+    let message =
+        handover::Blocker::ReplicasUnreachable { site: r#"site "north""#.to_owned(), partitions: 1 };
+    assert_eq!(handover::check_site_eligible(&status, to).blockers, [message]);
     status.up.insert(NodeId(3));
     assert!(handover::check_site_eligible(&status, to).blockers.is_empty());
 }
@@ -156,9 +157,9 @@ async fn move_to_a_site_without_workers_needs_an_override() {
         version: version.to_owned(),
     };
     let untaken = [needed(NeededKind::Orchestration, "Order", "2"), needed(NeededKind::Activity, "Pay", "")];
-    let prospect = Preflight { untaken: untaken.into(), activities: 3, ..Preflight::default() };
+    let preflight = Preflight { untaken: untaken.into(), activities: 3, ..Preflight::default() };
     let mut assessment = handover::Assessment::default();
-    handover::check_partitions(&prospect, "west", &mut assessment);
+    handover::check_partitions(&preflight, "west", &mut assessment);
     assert_eq!(
         assessment.blockers[0].to_string(),
         r#"no worker at west handles orchestration "Order" version "2", activity "Pay""#
@@ -293,8 +294,8 @@ async fn lease_operations_work_in_both_ownership_modes() {
         let (_, list) = ask(&api, "GET", &path("/changes"), Value::Null).await;
         assert_eq!(list["changes"].as_array().unwrap().last().unwrap()["from_app"], "shop");
         let (status, problem) = ask(&api, "DELETE", &path("/move"), Value::Null).await;
-        let told = r#"orders has no move in progress: its owner is site "east""#;
-        assert_eq!((status, &problem["detail"]), (409, &json!(told)));
+        let message = r#"orders has no move in progress: its owner is site "east""#;
+        assert_eq!((status, &problem["detail"]), (409, &json!(message)));
     }
 }
 
@@ -368,8 +369,8 @@ async fn policy_settings_for_workers_gates_and_failure_timeout_round_trip() {
         ask(&api, "POST", path, json!({ "grant": { "site": site } })).await;
     }
     let back = json!({ "stable_seconds": 60, "times_a_day": 1, "ask": "https://probe.example/", "approved_first": true });
-    let said = json!({ "revoke": { "site": "north" }, "silence_max": "5s", "fail_back": back });
-    let (_, lease) = ask(&api, "POST", path, said).await;
+    let body = json!({ "revoke": { "site": "north" }, "silence_max": "5s", "fail_back": back });
+    let (_, lease) = ask(&api, "POST", path, body).await;
     assert_eq!((&lease["grants"], &lease["silence_ms"]), (&json!([{ "site": "west" }]), &json!(5_000)));
     assert_eq!(lease["fail_back"], back);
     ask(&api, "POST", path, json!({ "grant": { "site": "north", "app": "shop" } })).await;
@@ -387,7 +388,7 @@ fn released_hub_goes_to_a_reachable_site() {
     let mut status = three_sites();
     assert_eq!(successors(&status), ["west"]);
     status.lease.policy.preferred = Some("north".to_owned());
-    assert_eq!(successors(&status), ["west"], "nobody answers in the north");
+    assert_eq!(successors(&status), ["west"], "north is unreachable");
     status.up.insert(NodeId(3));
     assert_eq!(successors(&status), ["north", "west"]);
     status.up = BTreeSet::new();

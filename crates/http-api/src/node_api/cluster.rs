@@ -55,8 +55,8 @@ impl NodeApi {
     }
 
     /// The cached layout. `None` in a single-node deployment.
-    pub(crate) fn layout_heard_last(&self) -> Option<Layout> {
-        Some(self.node.get()?.layout_heard_last()).filter(|layout| layout.nodes.len() > 1)
+    pub(crate) fn last_known_layout(&self) -> Option<Layout> {
+        Some(self.node.get()?.last_known_layout()).filter(|layout| layout.nodes.len() > 1)
     }
 
     /// Reads health reports, with a short timeout.
@@ -92,9 +92,9 @@ impl NodeApi {
     }
 
     /// Reads a hub's lease with the layout and node liveness.
-    pub(crate) fn sight_of_lease(&self, hub: String) -> Answer<'_, LeaseStatus> {
+    pub(crate) fn read_lease_status(&self, hub: String) -> Answer<'_, LeaseStatus> {
         Box::pin(async move {
-            let status = self.node()?.sight_of_lease(&hub).await?;
+            let status = self.node()?.read_lease_status(&hub).await?;
             status.ok_or_else(|| from_hub(&HubError::NotFound(hub)))
         })
     }

@@ -98,7 +98,7 @@ fn set_instances(app: &App, status: &NodeStatus) {
     for hub in &status.hubs {
         app.metrics.set_stuck(&hub.name, hub.stuck, hub.stuck_entities);
         for (issue, _, count) in locks::issues(hub.locks) {
-            app.metrics.set_troubled_locks(&hub.name, issue.as_str(), count);
+            app.metrics.set_lock_issues(&hub.name, issue.as_str(), count);
         }
         for word in Status::ALL {
             match &hub.instances {

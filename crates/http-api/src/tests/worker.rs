@@ -11,7 +11,7 @@ use engine::partition::command::{
 };
 use engine::partition::effect::Reply;
 use node::Hub;
-use node::testing::cluster::{PATIENCE, instance, until};
+use node::testing::cluster::{TIMEOUT, instance, until};
 use outlast_proto::durable_task::WorkItem;
 use partition::dispatch::{PerKind, Task, Token, Worker};
 use partition::query;
@@ -92,7 +92,7 @@ pub(crate) async fn take(hub: &Hub, id: &str, count: usize) -> Vec<(Token, WorkI
     let mut items = hub.connect(Worker::of_all(PerKind { turns: 20, activities: 20, batches: 20 }, "west"));
     let mut taken = Vec::new();
     while taken.len() < count {
-        let item = tokio::time::timeout(PATIENCE, poll_fn(|context| items.poll_next(context))).await.unwrap();
+        let item = tokio::time::timeout(TIMEOUT, poll_fn(|context| items.poll_next(context))).await.unwrap();
         let item = WorkItem::decode(item.unwrap()).unwrap();
         let token = hub.dispatch().token(&item.completion_token).unwrap();
         if token.instance.as_str() == id && !matches!(token.task, Task::Turn { .. }) {

@@ -30,7 +30,7 @@ use self::tls::{Certificates, Protocol, Trust};
 
 /// Unauthenticated connections per address: a quarter of an HTTP listener's limit, which is enough for many
 /// clients behind one load balancer.
-pub const NEWCOMERS_MAX: usize = 256;
+pub const UNAUTHENTICATED_MAX: usize = 256;
 /// Timeout for the TLS handshake and the first byte.
 pub const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// Lifetime of an unauthenticated connection (used for health checks), in handshake timeouts. It is longer
@@ -56,11 +56,11 @@ pub struct Authenticator {
     /// The server's TLS certificates.
     pub certificates: Arc<Certificates>,
     pub failures: Arc<Failures>,
-    pub newcomers: Arc<UnauthenticatedConnections>,
+    pub unauthenticated: Arc<UnauthenticatedConnections>,
     /// The time source until the node is up.
     pub clock: Arc<dyn Clock>,
     /// Handshake timeout, normally [`HANDSHAKE_MAX`].
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 impl Authenticator {
@@ -71,7 +71,7 @@ impl Authenticator {
         stream: TcpStream,
     ) -> Option<(TlsStream<TcpStream>, Arc<ClientConnection>)> {
         let address = stream.peer_addr().ok()?.ip();
-        let newcomer = Mutex::new(Some(self.newcomers.admit(address, NEWCOMERS_MAX)?));
+        let unauthenticated = Mutex::new(Some(self.unauthenticated.admit(address, UNAUTHENTICATED_MAX)?));
         // Subscribe first: the trusted CAs may change during the handshake.
         let trust = self.certificates.trust();
         let encrypting = async {
@@ -81,12 +81,19 @@ impl Authenticator {
             stream.fill_buf().await?;
             std::io::Result::Ok(stream)
         };
-        let stream = tokio::time::timeout(self.patience, encrypting).await.ok()?.ok()?;
+        let stream = tokio::time::timeout(self.timeout, encrypting).await.ok()?.ok()?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-        let came = UnixTime::since_unix_epoch(self.clock.wall());
+        let connected_at = UnixTime::since_unix_epoch(self.clock.wall());
         Some((
             stream,
-            Arc::new(ClientConnection { authenticator: self, address, chain, came, trust, newcomer }),
+            Arc::new(ClientConnection {
+                authenticator: self,
+                address,
+                chain,
+                came: connected_at,
+                trust,
+                unauthenticated,
+            }),
         ))
     }
 
@@ -112,26 +119,26 @@ pub struct ClientConnection {
     came: UnixTime,
     trust: watch::Receiver<Trust>,
     /// Held until the client authenticates.
-    newcomer: Mutex<Option<UnauthenticatedConnection>>,
+    unauthenticated: Mutex<Option<UnauthenticatedConnection>>,
 }
 
 impl ClientConnection {
     /// Authenticates a call. Failures are delayed.
     pub async fn identify(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
-        let mut found = self.look(headers);
+        let mut found = self.recheck(headers);
         if matches!(found, Err(AuthError::Unknown)) {
             // The credential may have just been created through another node.
             self.authenticator.access.catch_up().await;
-            found = self.look(headers);
+            found = self.recheck(headers);
         }
         if let (Err(AuthError::Oidc(why)), Some(provider)) = (&found, self.authenticator.access.oidc.get())
             && why.needs_keys()
         {
             provider.refresh_keys().await;
-            found = self.look(headers);
+            found = self.recheck(headers);
         }
         if found.is_ok() {
-            *self.newcomer.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.unauthenticated.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
         if matches!(
             found,
@@ -144,12 +151,12 @@ impl ClientConnection {
     }
 
     /// Rechecks an already authenticated call, without waiting.
-    pub fn look(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
+    pub fn recheck(&self, headers: &HeaderMap) -> Result<Arc<CredentialView>, AuthError> {
         let Authenticator { access, .. } = &*self.authenticator;
         match (headers.get(header::AUTHORIZATION), self.chain.first()) {
-            (Some(said), _) => {
-                let said = said.to_str().map_err(|_| AuthError::Unknown)?;
-                let (scheme, token) = said.split_once(' ').ok_or(AuthError::Unknown)?;
+            (Some(header_value), _) => {
+                let header_value = header_value.to_str().map_err(|_| AuthError::Unknown)?;
+                let (scheme, token) = header_value.split_once(' ').ok_or(AuthError::Unknown)?;
                 if !scheme.eq_ignore_ascii_case("bearer") {
                     return Err(AuthError::Unknown);
                 }
@@ -170,8 +177,8 @@ impl ClientConnection {
         let (connection, distrusted) = (pin!(connection), pin!(self.until_distrusted()));
         let mut connection = futures_util::future::select(connection, distrusted);
         let has_ended =
-            tokio::time::timeout(UNPROVED_STAY * self.authenticator.patience, &mut connection).await.is_ok();
-        if !has_ended && self.newcomer.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
+            tokio::time::timeout(UNPROVED_STAY * self.authenticator.timeout, &mut connection).await.is_ok();
+        if !has_ended && self.unauthenticated.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
             connection.await;
         }
     }

@@ -209,10 +209,10 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
     // A client that resumes a session would not present its certificate again.
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
-    let speaking = |alpn: &[u8]| {
+    let with_alpn = |alpn: &[u8]| {
         let mut config = config.clone();
         config.alpn_protocols = vec![alpn.to_vec()];
         Arc::new(config)
     };
-    Ok(Offered { grpc: speaking(b"h2"), http: speaking(b"http/1.1"), ends, trust })
+    Ok(Offered { grpc: with_alpn(b"h2"), http: with_alpn(b"http/1.1"), ends, trust })
 }

@@ -68,7 +68,7 @@ async fn next_state(
         }
         tokio::select! {
             biased;
-            status = call.shared.until_sent_away(Phase::Draining) => return Err(status),
+            status = call.shared.until_disconnect(Phase::Draining) => return Err(status),
             status = call.until_over() => return Err(status),
             Ok(()) = leases.changed() => {}
             Ok(()) = hubs.changed() => {}

@@ -41,11 +41,11 @@ pub(super) fn metadata_value<'a>(metadata: &'a MetadataMap, key: &str) -> Option
 
 /// A call before authentication.
 #[derive(Debug, Clone)]
-pub(super) struct Asker {
+pub(super) struct UnauthenticatedCall {
     pub(super) shared: Arc<Shared>,
     pub(super) rpc: Rpc,
     /// `None` on an open listener.
-    pub(super) visitor: Option<Arc<ClientConnection>>,
+    pub(super) connection: Option<Arc<ClientConnection>>,
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
 }
@@ -60,7 +60,7 @@ pub(super) struct Call {
     /// Shared by the calls of one connection.
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
-    visitor: Option<Arc<ClientConnection>>,
+    connection: Option<Arc<ClientConnection>>,
     /// The `taskhub` entry, in the catalog's spelling.
     hub_name: Option<Box<str>>,
 }
@@ -72,16 +72,16 @@ pub(super) fn is_rust_sdk(metadata: &MetadataMap) -> bool {
 
 impl Call {
     /// Authenticates and authorizes a call before its message is read.
-    pub(super) async fn begin(asker: Asker, metadata: MetadataMap) -> Result<Self, Status> {
-        let Asker { shared, rpc, visitor, latest, unread } = asker;
-        let principal = match &visitor {
+    pub(super) async fn begin(caller: UnauthenticatedCall, metadata: MetadataMap) -> Result<Self, Status> {
+        let UnauthenticatedCall { shared, rpc, connection, latest, unread } = caller;
+        let principal = match &connection {
             None => Principal::Local,
             // Boxed, so that open listeners do not pay for the size of this future.
-            Some(visitor) => Principal::Known(
-                Box::pin(visitor.identify(metadata.as_ref())).await.map_err(status::unproved)?,
+            Some(connection) => Principal::Known(
+                Box::pin(connection.identify(metadata.as_ref())).await.map_err(status::unproved)?,
             ),
         };
-        let mut call = Self { shared, rpc, metadata, principal, latest, unread, visitor, hub_name: None };
+        let mut call = Self { shared, rpc, metadata, principal, latest, unread, connection, hub_name: None };
         call.hub_name = call.text("taskhub").map(Box::from);
         // Creating and deleting a hub take its exact name.
         if rpc.action() != Action::Administer && call.hub_name.is_some() {
@@ -100,23 +100,23 @@ impl Call {
         body: Incoming,
     ) -> Result<Result<(In, InflatedShare), Box<Refused>>, Status> {
         let message = unary::read(body, &self.shared, self.rpc).await;
-        self.is_still_known().map(|()| message)
+        self.recheck_credential().map(|()| message)
     }
 
     /// Checks that the call's credential is still valid.
-    pub(super) fn is_still_known(&self) -> Result<(), Status> {
-        let Some(visitor) = &self.visitor else { return Ok(()) };
-        visitor.look(self.metadata.as_ref()).map(drop).map_err(status::unproved)
+    pub(super) fn recheck_credential(&self) -> Result<(), Status> {
+        let Some(connection) = &self.connection else { return Ok(()) };
+        connection.recheck(self.metadata.as_ref()).map(drop).map_err(status::unproved)
     }
 
     /// Resolves to an error status when the caller loses access. Used by long-lived calls.
     pub(super) fn until_over(&self) -> impl Future<Output = Status> + Send + 'static {
-        let (visitor, principal) = (self.visitor.clone(), self.principal.clone());
+        let (connection, principal) = (self.connection.clone(), self.principal.clone());
         let is_jwt = matches!(&principal, Principal::Known(known) if !known.oidc_grants.is_empty());
         async move {
-            match (visitor, principal) {
-                (Some(visitor), Principal::Known(known)) => {
-                    Box::pin(visitor.authenticator.until_over(&known)).await
+            match (connection, principal) {
+                (Some(connection), Principal::Known(known)) => {
+                    Box::pin(connection.authenticator.until_over(&known)).await
                 }
                 _ => std::future::pending().await,
             }
@@ -215,8 +215,8 @@ impl Call {
     fn label(&self, key: &str) -> Result<Option<&str>, Status> {
         let Some(label) = metadata_value(&self.metadata, key) else { return Ok(None) };
         let name = label.to_str().ok().filter(|name| catalog::is_node_name(name));
-        let told = || format!("{key:?} must be 1 to 64 letters, digits, `-`, `_` or `.`");
-        name.map(Some).ok_or_else(|| status::invalid(&codes::METADATA_INVALID, told()))
+        let message = || format!("{key:?} must be 1 to 64 letters, digits, `-`, `_` or `.`");
+        name.map(Some).ok_or_else(|| status::invalid(&codes::METADATA_INVALID, message()))
     }
 
     /// The id that deduplicates retries, if the caller sent an idempotency key.
@@ -229,8 +229,8 @@ impl Call {
         match self.text("idempotency-key") {
             None => Ok(None),
             Some(key) if key.is_empty() || key == UNREADABLE || key.len() > KEY_BYTES_MAX => {
-                let told = format!("an idempotency key must be 1 to {KEY_BYTES_MAX} bytes of ASCII");
-                Err(status::invalid(&codes::IDEMPOTENCY_KEY_INVALID, told))
+                let message = format!("an idempotency key must be 1 to {KEY_BYTES_MAX} bytes of ASCII");
+                Err(status::invalid(&codes::IDEMPOTENCY_KEY_INVALID, message))
             }
             Some(key) => Ok(Some(key)),
         }

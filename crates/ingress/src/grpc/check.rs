@@ -16,12 +16,12 @@ use tonic::Status;
 use super::status::invalid;
 
 /// An instance id. Ids of the form `@name@key` belong to entities.
-pub(super) fn instance_id(edition: u32, text: &str) -> Result<InstanceId, Status> {
+pub(super) fn instance_id(cluster_version: u32, text: &str) -> Result<InstanceId, Status> {
     if EntityId::is_meant(text) {
-        let told = format!("{text:?} is an entity id, not an orchestration id");
-        return Err(invalid(&codes::ID_INVALID, told));
+        let message = format!("{text:?} is an entity id, not an orchestration id");
+        return Err(invalid(&codes::ID_INVALID, message));
     }
-    InstanceId::parse_in(edition, text)
+    InstanceId::parse_in(cluster_version, text)
         .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
 }
 
@@ -32,8 +32,8 @@ pub(super) fn root_id(text: &str) -> Result<InstanceId, Status> {
 }
 
 /// An entity's id.
-pub(super) fn entity_id(edition: u32, text: &str) -> Result<EntityId, Status> {
-    EntityId::parse_in(edition, text)
+pub(super) fn entity_id(cluster_version: u32, text: &str) -> Result<EntityId, Status> {
+    EntityId::parse_in(cluster_version, text)
         .map_err(|problem| invalid(&codes::ID_INVALID, format!("{problem}; got {}", shown(text))))
 }
 
@@ -45,8 +45,8 @@ fn shown(text: &str) -> String {
 /// A required name.
 pub(super) fn name(what: &str, text: String) -> Result<String, Status> {
     if text.is_empty() || text.len() > limits::NAME_BYTES_MAX {
-        let told = format!("{what} must have 1 to {} bytes, not {}", limits::NAME_BYTES_MAX, text.len());
-        return Err(invalid(&codes::NAME_INVALID, told));
+        let message = format!("{what} must have 1 to {} bytes, not {}", limits::NAME_BYTES_MAX, text.len());
+        return Err(invalid(&codes::NAME_INVALID, message));
     }
     if has_mark(&text) {
         return Err(invalid(&codes::TEXT_RESERVED, format!("{what} must not contain U+10FFFF")));
@@ -84,8 +84,8 @@ fn bounded(what: &str, text: Option<String>, max: usize) -> Result<Option<String
     match &text {
         Some(text) if text.len() > max => {
             let bytes = text.len();
-            let told = format!("{what} has {bytes} bytes, exceeding the limit of {max}");
-            Err(invalid(&codes::PAYLOAD_TOO_LARGE, told))
+            let message = format!("{what} has {bytes} bytes, exceeding the limit of {max}");
+            Err(invalid(&codes::PAYLOAD_TOO_LARGE, message))
         }
         Some(_) | None => Ok(text),
     }
@@ -94,19 +94,19 @@ fn bounded(what: &str, text: Option<String>, max: usize) -> Result<Option<String
 /// An instance's tags, sorted.
 pub(super) fn tags(tags: HashMap<String, String>) -> Result<BTreeMap<String, String>, Status> {
     if tags.len() > limits::TAGS_MAX {
-        let told = format!("{} tags exceed the limit of {}", tags.len(), limits::TAGS_MAX);
-        return Err(invalid(&codes::TAGS_INVALID, told));
+        let message = format!("{} tags exceed the limit of {}", tags.len(), limits::TAGS_MAX);
+        return Err(invalid(&codes::TAGS_INVALID, message));
     }
     let tags: BTreeMap<String, String> = tags.into_iter().collect();
     let is_unfit = |text: &str| text.len() > limits::NAME_BYTES_MAX || has_mark(text);
     match tags.iter().find(|(key, value)| is_unfit(key) || is_unfit(value)) {
         Some((key, _)) => {
             let key = key.chars().take(100).collect::<String>();
-            let told = format!(
+            let message = format!(
                 "tag {key:?}: key and value must each have at most {} bytes and must not contain U+10FFFF",
                 limits::NAME_BYTES_MAX
             );
-            Err(invalid(&codes::TAGS_INVALID, told))
+            Err(invalid(&codes::TAGS_INVALID, message))
         }
         None => Ok(tags),
     }

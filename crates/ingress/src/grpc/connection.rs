@@ -43,7 +43,7 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// Serves connections until the phase is `Stopped`, then until each has ended.
-pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: ListenerAuth) {
+pub(super) async fn serve(listener: TcpListener, service: TaskHubService, listener_auth: ListenerAuth) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = JoinSet::new();
     let shared = Arc::clone(&service.shared);
@@ -54,7 +54,7 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, door: 
             () = &mut stop => break,
             Some(_ended) = connections.join_next() => {}
             (stream, permit) = accept(&listener, &permits, Callers::Grpc) => {
-                connections.spawn(admit(stream, permit, service.of_connection(), door.clone()));
+                connections.spawn(admit(stream, permit, service.of_connection(), listener_auth.clone()));
             }
         }
     }
@@ -67,16 +67,16 @@ async fn admit(
     stream: TcpStream,
     _permit: OwnedSemaphorePermit,
     mut service: TaskHubService,
-    door: ListenerAuth,
+    listener_auth: ListenerAuth,
 ) {
-    match door {
+    match listener_auth {
         ListenerAuth::Open => connection(stream, service).await,
         // Boxed, so that open listeners do not pay for the size of this future.
         ListenerAuth::Proof(authenticator) => {
             Box::pin(async move {
-                let Some((stream, visitor)) = authenticator.receive(stream).await else { return };
-                service.visitor = Some(Arc::clone(&visitor));
-                visitor.stay(connection(stream, service)).await;
+                let Some((stream, client_connection)) = authenticator.receive(stream).await else { return };
+                service.connection = Some(Arc::clone(&client_connection));
+                client_connection.stay(connection(stream, service)).await;
             })
             .await;
         }
@@ -85,11 +85,11 @@ async fn admit(
 
 /// New calls that the connection's task has not picked up yet.
 #[derive(Clone, Default)]
-struct Begun(Arc<Mutex<Vec<Call>>>);
+struct NewCalls(Arc<Mutex<Vec<Call>>>);
 
 type Call = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for NewCalls {
     fn execute(&self, call: F) {
         // A call is polled only when woken. Sharing tokio's cooperative budget across a connection would needlessly
         // delay the later calls.
@@ -98,7 +98,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
     }
 }
 
-impl Begun {
+impl NewCalls {
     fn take(&self) -> Vec<Call> {
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -107,18 +107,18 @@ impl Begun {
 async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHubService) {
     let shared = Arc::clone(&service.shared);
     let unread = Arc::clone(&service.unread);
-    let mut stop = pin!(shared.until_sent_away(Phase::Stopped));
+    let mut stop = pin!(shared.until_disconnect(Phase::Stopped));
     let (mut stopping, has_peers) = (false, shared.node.is_one_of_several());
-    let begun = Begun::default();
+    let begun = NewCalls::default();
     let builder = builder(begun.clone(), &shared.options);
     let stream = Corked::new(stream);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream.clone()), service));
     // Dropped with the connection, since their responses could not be delivered.
     let mut calls = FuturesUnordered::new();
-    let mut silence = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
+    let mut idle_timer = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
     let rounds = outlast_proto::in_rounds(|context| {
         // Send the requests of all these calls to the partitions in one batch.
-        let mut gathering = if has_peers { BatchGuard::begin().hands_off() } else { BatchGuard::begin() };
+        let mut batch_guard = if has_peers { BatchGuard::begin().hands_off() } else { BatchGuard::begin() };
         if !stopping && stop.as_mut().poll(context).is_ready() {
             stopping = true;
             connection.as_mut().graceful_shutdown();
@@ -129,9 +129,9 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
                 return Poll::Ready(());
             }
             calls.extend(begun.take());
-            silence = silence.take().filter(|_| calls.is_empty());
-            if silence.as_mut().is_some_and(|silence| silence.as_mut().poll(context).is_ready()) {
-                silence = None;
+            idle_timer = idle_timer.take().filter(|_| calls.is_empty());
+            if idle_timer.as_mut().is_some_and(|idle_timer| idle_timer.as_mut().poll(context).is_ready()) {
+                idle_timer = None;
                 connection.as_mut().graceful_shutdown();
                 continue;
             }
@@ -139,7 +139,7 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
             while let Poll::Ready(Some(())) = calls.poll_next_unpin(context) {
                 answered = true;
             }
-            if !answered && !gathering.settle() {
+            if !answered && !batch_guard.settle() {
                 return stream.uncork(context).map_or(Poll::Ready(()), |()| Poll::Pending);
             }
         }
@@ -147,7 +147,7 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     unread.around(rounds).await;
 }
 
-fn builder(begun: Begun, options: &Options) -> http2::Builder<Begun> {
+fn builder(begun: NewCalls, options: &Options) -> http2::Builder<NewCalls> {
     let mut builder = http2::Builder::new(begun);
     builder
         .timer(TokioTimer::new())

@@ -85,8 +85,8 @@ fn decode(text: &str) -> Option<Stored> {
 }
 
 fn invalid() -> Status {
-    let told = "invalid continuation token; restart the query without one";
-    status::invalid(&codes::CURSOR_INVALID, told)
+    let message = "invalid continuation token; restart the query without one";
+    status::invalid(&codes::CURSOR_INVALID, message)
 }
 
 #[cfg(test)]

@@ -25,8 +25,8 @@ const DIGITS_MAX: usize = 8;
 
 /// The time within which a call with these headers must be answered.
 pub(super) fn of(metadata: &MetadataMap) -> Option<Duration> {
-    let asked = parse(metadata_value(metadata, "grpc-timeout")?.to_str().ok()?)?;
-    Some(asked.saturating_sub(EARLIER).max(asked / 2))
+    let requested = parse(metadata_value(metadata, "grpc-timeout")?.to_str().ok()?)?;
+    Some(requested.saturating_sub(EARLIER).max(requested / 2))
 }
 
 /// The deadline of a whole stream. The Rust SDK sends its limit per message in that header, and enforces it itself.
@@ -41,8 +41,8 @@ pub(super) async fn keep<T>(
 ) -> Result<T, Status> {
     let Some(deadline) = deadline else { return answer.await };
     let late = || {
-        let told = "the call's deadline has passed; its outcome is unknown";
-        status::coded(&codes::OUTCOME_UNKNOWN, Code::DeadlineExceeded, told)
+        let message = "the call's deadline has passed; its outcome is unknown";
+        status::coded(&codes::OUTCOME_UNKNOWN, Code::DeadlineExceeded, message)
     };
     tokio::time::timeout(deadline, hold::within(deadline, answer)).await.unwrap_or_else(|_| Err(late()))
 }
@@ -134,9 +134,9 @@ mod tests {
     #[tokio::test]
     async fn overdue_call_returns_deadline_exceeded() {
         let never = std::future::pending::<Result<(), Status>>();
-        let told = keep(Some(Duration::from_millis(1)), never).await.expect_err("never answered");
-        assert_eq!(told.code(), Code::DeadlineExceeded);
-        assert_eq!(told.metadata().get(status::CODE).expect("a code").as_bytes(), b"OL-4002");
+        let status = keep(Some(Duration::from_millis(1)), never).await.expect_err("never answered");
+        assert_eq!(status.code(), Code::DeadlineExceeded);
+        assert_eq!(status.metadata().get(status::CODE).expect("a code").as_bytes(), b"OL-4002");
         assert!(keep(None, async { Ok(()) }).await.is_ok());
     }
 }

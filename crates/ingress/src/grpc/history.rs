@@ -112,8 +112,8 @@ impl Reader {
         let page = page.ok_or_else(|| status::refusal(Refusal::InstanceNotFound, id))?;
         match &self.execution {
             Some(execution) if *execution != page.execution => {
-                let told = format!("execution {execution:?} of instance {id:?} was not found");
-                Err(status::coded(&codes::INSTANCE_NOT_FOUND, Code::NotFound, told))
+                let message = format!("execution {execution:?} of instance {id:?} was not found");
+                Err(status::coded(&codes::INSTANCE_NOT_FOUND, Code::NotFound, message))
             }
             Some(_) | None => Ok(page),
         }

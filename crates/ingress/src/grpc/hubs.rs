@@ -41,7 +41,7 @@ pub(super) async fn create(
     let divided = (node.config().hubs.partitions, node.config().hubs.mode);
     let created = match node.create_hub(name, divided, by).await {
         Err(HubError::Exists(_) | HubError::Deleted(_)) if request.recreate_if_exists => {
-            ask_second_person(node, name, by).await.map_err(|error| status::hub(&error))?;
+            request_approval(node, name, by).await.map_err(|error| status::hub(&error))?;
             // Attempted even if the hub is already deleted, because this is the step that a locked cluster rejects.
             match node.delete_hub(name, by).await {
                 Ok(()) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
@@ -62,7 +62,7 @@ pub(super) async fn create(
 }
 
 /// Requests two-person approval for the removal, if it is needed and missing, while the hub still works.
-async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(), HubError> {
+async fn request_approval(node: &Arc<Node>, name: &str, by: &str) -> Result<(), HubError> {
     let cluster_settings = node.catalog().cluster_settings().await?;
     if !cluster_settings.needs_approval || cluster_settings.lock() == Lock::Locked {
         return Ok(());
@@ -85,8 +85,8 @@ async fn ask_second_person(node: &Arc<Node>, name: &str, by: &str) -> Result<(),
 fn half_done(name: &str, gone: &str, error: &HubError) -> Status {
     let done = format!("the old task hub {name:?} was {gone}");
     if matches!(error, HubError::Unavailable(_)) {
-        let told = format!("{done}, but the new one may not exist yet; retry the call");
-        return status::coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, told);
+        let message = format!("{done}, but the new one may not exist yet; retry the call");
+        return status::coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, message);
     }
     let step = status::hub(error);
     Status::with_metadata(step.code(), format!("{done}, and then: {error}"), step.metadata().clone())
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn failed_recreation_does_not_claim_that_nothing_changed() {
-        let told = |error: HubError| {
+        let status_of = |error: HubError| {
             let status = half_done("orders", "deleted", &error);
             let text = status.message();
             assert!(
@@ -124,8 +124,8 @@ mod tests {
             (status.code(), status.metadata().get(status::CODE).unwrap().to_str().unwrap().to_owned())
         };
         let unknown = (Code::Unavailable, codes::OUTCOME_UNKNOWN.id.to_owned());
-        assert_eq!(told(Unavailable::NotLeading.into()), unknown);
+        assert_eq!(status_of(Unavailable::NotLeading.into()), unknown);
         let waits = (Code::FailedPrecondition, codes::APPROVAL_MISSING.id.to_owned());
-        assert_eq!(told(HubError::Barred(Refusal::NeedsApproval)), waits);
+        assert_eq!(status_of(HubError::Barred(Refusal::NeedsApproval)), waits);
     }
 }

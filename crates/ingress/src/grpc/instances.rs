@@ -73,7 +73,7 @@ pub(super) async fn start(
     };
     let hub = call.hub().await?;
     if !has_policy {
-        start.reuse = reuse_unsaid(call.shared.node.id_reuse_policy(&hub));
+        start.reuse = default_reuse_policy(call.shared.node.id_reuse_policy(&hub));
     }
     let reply = hub.ask(&instance, Command::StartOrchestration(start)).await;
     match reply.map_err(|error| status::unavailable(&error))? {
@@ -112,9 +112,9 @@ fn reuse_policy(policy: proto::OrchestrationIdReusePolicy) -> Result<ReusePolicy
             Ok(Status::Completed | Status::Failed | Status::Terminated | Status::Canceled) => {}
             Ok(status @ (Status::Running | Status::Pending | Status::Suspended)) => running.push(status),
             Ok(Status::ContinuedAsNew) | Err(_) => {
-                let told =
+                let message =
                     format!("Invalid reusable statuses: {number} is not a status an instance can be in");
-                return Err(status::invalid(&codes::METADATA_INVALID, told));
+                return Err(status::invalid(&codes::METADATA_INVALID, message));
             }
         }
     }
@@ -122,17 +122,17 @@ fn reuse_policy(policy: proto::OrchestrationIdReusePolicy) -> Result<ReusePolicy
         && policy.action != REPLACE
         && !policy.replaceable_status.contains(&(Status::Terminated as i32))
     {
-        let told = format!(
+        let message = format!(
             "Invalid reusable statuses: {running:?} can be replaced only where Terminated can be too, \
              because a running instance is terminated first"
         );
-        return Err(status::invalid(&codes::METADATA_INVALID, told));
+        return Err(status::invalid(&codes::METADATA_INVALID, message));
     }
     Ok(ReusePolicy { replaceable: policy.replaceable_status })
 }
 
 /// The default for a start without a reuse policy.
-fn reuse_unsaid(setting: IdReusePolicy) -> Option<ReusePolicy> {
+fn default_reuse_policy(setting: IdReusePolicy) -> Option<ReusePolicy> {
     let finished = [Status::Completed, Status::Failed, Status::Canceled, Status::Terminated];
     match setting {
         IdReusePolicy::Reject => None,
@@ -294,20 +294,20 @@ pub(super) async fn skip_graceful_terminations(
 ) -> Result<proto::SkipGracefulOrchestrationTerminationsResponse, Failure> {
     let ids = request.instance_batch.unwrap_or_default().instance_ids;
     if ids.len() > BATCH_MAX {
-        let told = format!("{} instances exceed the batch limit of {BATCH_MAX}", ids.len());
-        return Err(status::invalid(&codes::METADATA_INVALID, told));
+        let message = format!("{} instances exceed the batch limit of {BATCH_MAX}", ids.len());
+        return Err(status::invalid(&codes::METADATA_INVALID, message));
     }
     // It becomes the output, which is JSON.
     let reason =
         check::note("the reason", request.reason)?.map(|text| serde_json::Value::from(text).to_string());
-    let ends = bulk::each(&ids, |id| end_at_once(&call, id, reason.clone()));
+    let ends = bulk::each(&ids, |id| terminate_now(&call, id, reason.clone()));
     let ended = in_bulk(&*call.hub().await?, async { ends.await.map_err(status::in_part) }).await?;
     let unterminated = ids.into_iter().zip(ended).filter_map(|(id, ended)| (!ended).then_some(id)).collect();
     Ok(proto::SkipGracefulOrchestrationTerminationsResponse { unterminated_instance_ids: unterminated })
 }
 
 /// Returns whether the instance was running and is now terminated.
-async fn end_at_once(call: &Call, id: &str, reason: Option<String>) -> Result<bool, Failure> {
+async fn terminate_now(call: &Call, id: &str, reason: Option<String>) -> Result<bool, Failure> {
     let Ok(instance) = &call.instance(id) else { return Ok(false) };
     let hub = call.hub().await?;
     let found = hub.instance(instance, false).await.map_err(|error| status::unavailable(&error))?;
@@ -368,8 +368,8 @@ mod tests {
             loader.load().expect("a setting").config.hubs.id_reuse_policy
         };
         let default = Loader::new(Profile::Serve).load().expect("defaults").config.hubs.id_reuse_policy;
-        assert_eq!((reuse_unsaid(default), reuse_unsaid(set("reject"))), (None, None));
-        let replaced = reuse_unsaid(set("replace_finished")).expect("a policy").replaceable;
+        assert_eq!((default_reuse_policy(default), default_reuse_policy(set("reject"))), (None, None));
+        let replaced = default_reuse_policy(set("replace_finished")).expect("a policy").replaceable;
         let is_final = |status: &Status| replaced.contains(&(*status as i32));
         assert!([Status::Completed, Status::Failed, Status::Terminated].iter().all(is_final));
         assert!(![Status::Pending, Status::Running, Status::Suspended].iter().any(is_final));

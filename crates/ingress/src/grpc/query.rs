@@ -34,14 +34,14 @@ const PAGE_MAX: usize = 1_000;
 /// Reads per partition in one scan of finished instances.
 const SPAN_READS_MAX: usize = 8;
 /// Concurrent purges per call.
-const AT_ONCE: usize = 64;
+const CONCURRENCY_MAX: usize = 64;
 /// The most sub-orchestrations that one call remembers, and therefore counts.
 const DESCENDANTS_MAX: usize = 100_000;
 
-pub(super) fn page_size(asked: i32) -> usize {
-    match usize::try_from(asked) {
+pub(super) fn page_size(requested: i32) -> usize {
+    match usize::try_from(requested) {
         Ok(0) | Err(_) => PAGE_DEFAULT,
-        Ok(asked) => asked.min(PAGE_MAX),
+        Ok(requested) => requested.min(PAGE_MAX),
     }
 }
 
@@ -199,30 +199,30 @@ pub(super) async fn purge(
     let recursive = request.recursive;
     let like = Purge { recursive, caller: call.principal.name().to_owned(), ..Purge::default() };
     // A purge of orchestrations must not delete an entity's state.
-    let is_meant = |id: &String| !(request.is_orchestration && EntityId::is_meant(id));
+    let is_selected = |id: &String| !(request.is_orchestration && EntityId::is_meant(id));
     let is_one = match &request.request {
         Some(Request::InstanceId(_)) => true,
         Some(Request::InstanceBatch(batch)) => batch.instance_ids.len() == 1,
         Some(Request::PurgeInstanceFilter(_)) | None => false,
     };
     if !is_one && QueueRequest::now().is_some() {
-        let told = "only a single-instance purge can be queued: nothing was purged or queued";
-        return Err(status::invalid(&codes::METADATA_INVALID, told));
+        let message = "only a single-instance purge can be queued: nothing was purged or queued";
+        return Err(status::invalid(&codes::METADATA_INVALID, message));
     }
     let (count, is_complete) = match request.request {
         None => {
-            let told = "specify an instance, a batch or a filter to purge";
-            return Err(status::invalid(&codes::METADATA_INVALID, told));
+            let message = "specify an instance, a batch or a filter to purge";
+            return Err(status::invalid(&codes::METADATA_INVALID, message));
         }
-        Some(Request::InstanceId(id)) if !is_meant(&id) => (0, true),
+        Some(Request::InstanceId(id)) if !is_selected(&id) => (0, true),
         Some(Request::InstanceId(id)) => (purge_all(&call, &hub, &[id], &like).await?, true),
         Some(Request::InstanceBatch(batch)) if batch.instance_ids.len() > BATCH_MAX => {
-            let told =
+            let message =
                 format!("{} instances exceed the batch limit of {BATCH_MAX}", batch.instance_ids.len());
-            return Err(status::invalid(&codes::METADATA_INVALID, told));
+            return Err(status::invalid(&codes::METADATA_INVALID, message));
         }
         Some(Request::InstanceBatch(mut batch)) => {
-            batch.instance_ids.retain(is_meant);
+            batch.instance_ids.retain(is_selected);
             let purged = purge_all(&call, &hub, &batch.instance_ids, &like);
             (if is_one { purged.await? } else { in_bulk(&hub, purged.map_err(status::in_part)).await? }, true)
         }
@@ -338,7 +338,7 @@ async fn purge_filtered(
     let like = Purge { recursive, only: Some(PurgeFilter::from(&filter)), ..Purge::default() };
     let (mut from, mut total) = (Place::default(), PurgeCount::default());
     loop {
-        let page = instances(hub, filter.clone(), Detail::Bare, from, AT_ONCE).await?;
+        let page = instances(hub, filter.clone(), Detail::Bare, from, CONCURRENCY_MAX).await?;
         let ids: Vec<String> = page.items.into_iter().map(|(_, view)| view.instance.to_string()).collect();
         let count = in_bulk(hub, total.purge(call, hub, &ids, &like)).await?;
         match page.next {

@@ -34,9 +34,9 @@ use crate::unread::ResponseBudget;
 /// The service's name, for health checks.
 const SERVICE: &str = "TaskHubSidecarService";
 /// Interval for checking whether the node is serving.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many consecutive failed checks, load balancers have noticed.
-const LOOKS_UNSERVED: u32 = 10;
+const NOT_SERVING_CHECKS: u32 = 10;
 
 type TakeOver = fn(Arc<Node>, Claim) -> BoxFuture<'static, Result<Lease, LeaseError>>;
 
@@ -83,13 +83,13 @@ pub(super) struct Shared {
     pub(super) options: Options,
     pub(super) phase: watch::Receiver<Phase>,
     /// Notified to close connections and worker streams while the node keeps running.
-    sends_away: Notify,
+    disconnect: Notify,
     /// Counts successful calls.
     pub(super) handled: Handled,
     /// Incomplete chunked turn responses.
     pub(super) parts: Parts,
     /// Memory budget for large responses that clients have not read yet.
-    pub(super) room: ResponseBudget,
+    pub(super) budget: ResponseBudget,
     /// Remaining budget for partly received large messages from clients, in bytes.
     pub(super) from_clients: Arc<Semaphore>,
     /// A separate budget for workers, so that clients cannot force them to redo work.
@@ -105,11 +105,11 @@ impl Shared {
     }
 
     /// Resolves to the reason for a caller to reconnect: `phase` was reached, or the node has not served for a while.
-    pub(super) async fn until_sent_away(&self, phase: Phase) -> Status {
+    pub(super) async fn until_disconnect(&self, phase: Phase) -> Status {
         tokio::select! {
             biased;
             () = self.reached(phase) => Self::stopping(),
-            () = self.sends_away.notified() => {
+            () = self.disconnect.notified() => {
                 status::coded(&codes::NOT_SERVING, Code::Unavailable, "this node cannot reach a quorum of seed nodes; reconnect")
             }
         }
@@ -126,9 +126,9 @@ pub fn serve(
     listener: TcpListener,
     options: Options,
     phase: watch::Receiver<Phase>,
-    door: ListenerAuth,
+    listener_auth: ListenerAuth,
 ) -> BoxFuture<'static, Result<(), Error>> {
-    Box::pin(listen(node, listener, options, phase, door))
+    Box::pin(listen(node, listener, options, phase, listener_auth))
 }
 
 async fn listen(
@@ -149,19 +149,19 @@ async fn listen(
         node,
         options,
         phase,
-        sends_away: Notify::new(),
+        disconnect: Notify::new(),
         handled,
         parts: Parts::default(),
-        room: ResponseBudget::new(SHORT_BYTES_MAX),
+        budget: ResponseBudget::new(SHORT_BYTES_MAX),
         from_clients: Arc::new(Semaphore::new(options.arriving_bytes_max)),
         from_workers: Arc::new(Semaphore::new(options.arriving_bytes_max)),
     });
     let service = TaskHubService {
         shared: Arc::clone(&shared),
         others: others.routes().prepare(),
-        visitor: None,
+        connection: None,
         latest: Arc::default(),
-        unread: shared.room.share(),
+        unread: shared.budget.share(),
     };
     tokio::join!(keep_reporting(&shared, &reporter), connection::serve(listener, service, door));
     Ok(())
@@ -175,11 +175,11 @@ async fn keep_reporting(shared: &Shared, reporter: &HealthReporter) {
         if reported.replace(serves) != Some(serves) {
             report(reporter, if serves { ServingStatus::Serving } else { ServingStatus::NotServing }).await;
         }
-        unserved = if serves { 0 } else { unserved % LOOKS_UNSERVED + 1 };
-        if unserved == LOOKS_UNSERVED {
-            shared.sends_away.notify_waiters();
+        unserved = if serves { 0 } else { unserved % NOT_SERVING_CHECKS + 1 };
+        if unserved == NOT_SERVING_CHECKS {
+            shared.disconnect.notify_waiters();
         }
-        if tokio::time::timeout(LOOK_EVERY, shared.reached(Phase::Draining)).await.is_ok() {
+        if tokio::time::timeout(POLL_INTERVAL, shared.reached(Phase::Draining)).await.is_ok() {
             return report(reporter, ServingStatus::NotServing).await;
         }
     }

@@ -22,7 +22,7 @@ use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
 use tonic::service::Routes;
 use tonic::{Code, Status};
 
-use super::call::{Asker, Call};
+use super::call::{Call, UnauthenticatedCall};
 use super::codec::Copy;
 use super::rpc::Rpc;
 use super::serve::Shared;
@@ -48,7 +48,7 @@ pub(super) struct TaskHubService {
     pub(super) shared: Arc<Shared>,
     pub(super) others: Routes,
     /// The client's authentication state; `None` on an open listener.
-    pub(super) visitor: Option<Arc<ClientConnection>>,
+    pub(super) connection: Option<Arc<ClientConnection>>,
     /// Shared by the calls of this connection.
     pub(super) latest: Arc<Latest>,
     pub(super) unread: Arc<Unread>,
@@ -68,7 +68,7 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
             // Equivalent to `GetWorkItems`, so it requires the same permission.
             return self
                 .caller(Rpc::GetWorkItems, request)
-                .streamed_by(|call, said| batched::work(call, said).map_ok(body));
+                .streamed_by(|call, incoming| batched::work(call, incoming).map_ok(body));
         }
         match Rpc::parse(path) {
             Some(rpc) => route(self.caller(rpc, request)),
@@ -80,7 +80,7 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
                 "Outlast does not serve BackendService; use the storage provider Outlast.DurableFunctions \
                  or a standalone Durable Task SDK (OL-2110)",
             ),
-            None if self.visitor.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
+            None if self.connection.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
             None => refuse(
                 &codes::DENIED,
                 Code::PermissionDenied,
@@ -108,14 +108,14 @@ fn refuse_not_grpc(http_status: StatusCode) -> Answer {
     Box::pin(ready(Ok(response)))
 }
 
-fn refuse(kind: &codes::Code, code: Code, told: &str) -> Answer {
-    Box::pin(ready(Ok(status::coded(kind, code, told).into_http())))
+fn refuse(kind: &codes::Code, code: Code, message: &str) -> Answer {
+    Box::pin(ready(Ok(status::coded(kind, code, message).into_http())))
 }
 
 impl TaskHubService {
     /// Clones the service for a new connection.
     pub(super) fn of_connection(&self) -> Self {
-        Self { latest: Arc::default(), unread: self.shared.room.share(), ..self.clone() }
+        Self { latest: Arc::default(), unread: self.shared.budget.share(), ..self.clone() }
     }
 
     /// Routes the methods that only Dapr has. Each takes the permission and metrics of its counterpart.
@@ -145,8 +145,8 @@ impl TaskHubService {
                 self.other(HttpRequest::from_parts(head, Body::new(Full::new(whole.to_bytes())))).await
             }
             Ok(Err(_)) => {
-                let told = "invalid service name";
-                Ok(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told).into_http())
+                let message = "invalid service name";
+                Ok(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, message).into_http())
             }
             Err(late) => Ok(late.into_http()),
         }
@@ -159,19 +159,24 @@ impl TaskHubService {
 
     fn caller(&self, rpc: Rpc, request: HttpRequest<Incoming>) -> Caller {
         let (shared, latest) = (Arc::clone(&self.shared), Arc::clone(&self.latest));
-        let asker =
-            Asker { shared, rpc, visitor: self.visitor.clone(), latest, unread: Arc::clone(&self.unread) };
-        Caller { asker, request }
+        let caller = UnauthenticatedCall {
+            shared,
+            rpc,
+            connection: self.connection.clone(),
+            latest,
+            unread: Arc::clone(&self.unread),
+        };
+        Caller { requester: caller, request }
     }
 }
 
 struct Caller {
-    asker: Asker,
+    requester: UnauthenticatedCall,
     request: HttpRequest<Incoming>,
 }
 
 fn route(caller: Caller) -> Answer {
-    match caller.asker.rpc {
+    match caller.requester.rpc {
         Rpc::Hello => caller.unary(hubs::hello),
         Rpc::StartInstance => caller.unary(instances::start),
         Rpc::GetInstance => caller.reading(instances::get),
@@ -192,7 +197,7 @@ fn route(caller: Caller) -> Answer {
         Rpc::CreateTaskHub => caller.unary(hubs::create),
         Rpc::DeleteTaskHub => caller.unary(hubs::delete),
         Rpc::GetWorkItems => {
-            caller.streaming(|call, asked| standby::get_work_items(call, asked).map_ok(body))
+            caller.streaming(|call, request| standby::get_work_items(call, request).map_ok(body))
         }
         Rpc::StreamInstanceHistory => caller.streaming(history::stream),
         Rpc::RestartInstance => caller.unary(rerun::restart),
@@ -204,7 +209,7 @@ fn route(caller: Caller) -> Answer {
         Rpc::CompleteEntityTask => caller.unary(batch::complete),
         Rpc::AbandonTaskEntityWorkItem => caller.unary(batch::abandon),
         Rpc::MakePrimary => caller.unary(app_lease::make_primary),
-        Rpc::WatchLease => caller.streaming(|call, asked| app_lease::watch(call, asked).map_ok(body)),
+        Rpc::WatchLease => caller.streaming(|call, request| app_lease::watch(call, request).map_ok(body)),
         Rpc::GetBacklog => caller.unary(app_lease::backlog),
     }
 }
@@ -234,7 +239,7 @@ impl Caller {
                 };
                 let (answer, ()) = call.unread.answer(read).await?;
                 // The credential may have become invalid during the wait for response budget.
-                call.is_still_known().map(|()| answer)
+                call.recheck_credential().map(|()| answer)
             }
         })
     }
@@ -247,15 +252,15 @@ impl Caller {
         In: Message + Default + 'static,
         Answering: Future<Output = Result<Bytes, Status>> + Send + 'static,
     {
-        let Self { asker, request } = self;
-        let (shared, rpc) = (Arc::clone(&asker.shared), asker.rpc);
+        let Self { requester, request } = self;
+        let (shared, rpc) = (Arc::clone(&requester.shared), requester.rpc);
         let (head, body) = request.into_parts();
         let metadata = MetadataMap::from_headers(head.headers);
         let deadline = deadline::of(&metadata);
         Box::pin(async move {
             // Pinned, because every async function that takes a future by value reserves space for a copy.
             let answered = pin!(async {
-                let call = Call::begin(asker, metadata).await?;
+                let call = Call::begin(requester, metadata).await?;
                 let (message, _share) = match call.read(body).await? {
                     Ok(message) => message,
                     Err(refused) => {
@@ -263,11 +268,11 @@ impl Caller {
                     }
                 };
                 // Boxed, so that ordinary calls to the leader do not pay for the size of these futures.
-                if let Some(wish) = call.wish()? {
+                if let Some(wish) = call.queue_request()? {
                     let answered = queued::answered(wish, handler(call, message));
                     return Box::pin(answered).await.map(|(answer, number)| (answer, None, number));
                 }
-                let (answer, seen) = match call.looks()? {
+                let (answer, seen) = match call.staleness_bound()? {
                     None => (handler(call, message).await?, None),
                     Some(looking) => Box::pin(stale_reads::answered(looking, handler(call, message))).await?,
                 };
@@ -277,8 +282,8 @@ impl Caller {
                 Ok((message, seen, number)) => {
                     shared.handled.of(rpc).inc();
                     let mut answer = unary::answer(message);
-                    stale_reads::tell(answer.headers_mut(), seen.as_ref());
-                    queued::tell(answer.headers_mut(), number);
+                    stale_reads::add_headers(answer.headers_mut(), seen.as_ref());
+                    queued::add_headers(answer.headers_mut(), number);
                     answer
                 }
                 Err(status) => {
@@ -307,14 +312,14 @@ impl Caller {
     where
         Answering: Future<Output = Result<Body, Status>> + Send + 'static,
     {
-        let Self { asker, request } = self;
-        let (counting, rpc) = (Arc::clone(&asker.shared), asker.rpc);
+        let Self { requester, request } = self;
+        let (counting, rpc) = (Arc::clone(&requester.shared), requester.rpc);
         Box::pin(async move {
             let (head, body) = request.into_parts();
             let metadata = MetadataMap::from_headers(head.headers);
             let deadline = deadline::of_stream(&metadata);
             // As for unary calls, authorization precedes reading, and a partial message times out.
-            let begun = async { handler(Call::begin(asker, metadata).await?, body).await };
+            let begun = async { handler(Call::begin(requester, metadata).await?, body).await };
             let answer = deadline::keep_streaming(deadline, Box::pin(begun)).await.map_or_else(
                 Status::into_http,
                 |body| {

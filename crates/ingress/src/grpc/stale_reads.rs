@@ -22,7 +22,7 @@ const AGE_READABLE_MS: u64 = 100_000_000_000;
 
 impl Call {
     /// The call's staleness bound, if it has one.
-    pub(super) fn looks(&self) -> Result<Option<StaleReads>, Status> {
+    pub(super) fn staleness_bound(&self) -> Result<Option<StaleReads>, Status> {
         if !matches!(self.rpc, Rpc::GetInstance | Rpc::QueryInstances | Rpc::ListInstanceIds) {
             return Ok(None);
         }
@@ -32,8 +32,9 @@ impl Call {
             text => match Value::parse(Kind::Duration { min: 0, max: AGE_READABLE_MS }, text) {
                 Ok(Value::Duration(age)) => Some(age),
                 Ok(_) | Err(_) => {
-                    let told = format!("{AGE_MAX:?} must be `any` or a duration such as `30s`, not {text:?}");
-                    return Err(status::invalid(&codes::METADATA_INVALID, told));
+                    let message =
+                        format!("{AGE_MAX:?} must be `any` or a duration such as `30s`, not {text:?}");
+                    return Err(status::invalid(&codes::METADATA_INVALID, message));
                 }
             },
         };
@@ -43,10 +44,10 @@ impl Call {
 
 /// Serves a call from local replicas.
 pub(super) async fn answered<T>(
-    looking: StaleReads,
+    stale_reads: StaleReads,
     answer: impl Future<Output = Result<T, Status>>,
 ) -> Result<(T, Option<StaleRead>), Status> {
-    let (answer, seen) = looking.around(answer).await.map_err(|why| unseen(&why))?;
+    let (answer, seen) = stale_reads.around(answer).await.map_err(|why| unseen(&why))?;
     Ok((answer?, seen))
 }
 
@@ -59,7 +60,7 @@ fn unseen(why: &StaleReadError) -> Status {
 }
 
 /// Adds the staleness to the response headers, unless the data is current.
-pub(super) fn tell(headers: &mut HeaderMap, seen: Option<&StaleRead>) {
+pub(super) fn add_headers(headers: &mut HeaderMap, seen: Option<&StaleRead>) {
     let Some(StaleRead { as_of, age, .. }) = seen else { return };
     let age = age.as_ref().map_or_else(|| "unknown".to_owned(), |age: &Duration| age.as_millis().to_string());
     let entry = format!("{}/{}/{}", as_of.partition, as_of.entry.term, as_of.entry.index);

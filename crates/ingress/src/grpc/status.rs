@@ -24,15 +24,15 @@ const MESSAGE_BYTES_MAX: usize = 2 << 10;
 pub(super) const CODE: &str = "outlast-code";
 
 /// A status with an `OL-` code.
-pub(super) fn coded(kind: &codes::Code, code: Code, told: impl Into<String>) -> Status {
-    let mut status = Status::new(code, excerpt(told.into(), MESSAGE_BYTES_MAX));
+pub(super) fn coded(kind: &codes::Code, code: Code, message: impl Into<String>) -> Status {
+    let mut status = Status::new(code, excerpt(message.into(), MESSAGE_BYTES_MAX));
     status.metadata_mut().insert(CODE, MetadataValue::from_static(kind.id));
     status
 }
 
 /// An invalid request.
-pub(super) fn invalid(kind: &codes::Code, told: impl Into<String>) -> Status {
-    coded(kind, Code::InvalidArgument, told)
+pub(super) fn invalid(kind: &codes::Code, message: impl Into<String>) -> Status {
+    coded(kind, Code::InvalidArgument, message)
 }
 
 /// Authentication failed.
@@ -70,10 +70,10 @@ pub(super) fn in_part(failure: Status) -> Status {
         return failure;
     }
     let why = Unavailable::cause_in(failure.message());
-    let told = format!(
+    let message = format!(
         "the operation was interrupted and may be partly applied; repeat the call to finish it: {why}"
     );
-    coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, told)
+    coded(&codes::OUTCOME_UNKNOWN, Code::Unavailable, message)
 }
 
 /// A hub cannot be used.
@@ -99,7 +99,7 @@ pub(super) fn hub(error: &HubError) -> Status {
         | HubError::VolatileMemory(..) => (&codes::HUB_NOT_PLACEABLE, Code::FailedPrecondition),
         HubError::Barred(refusal) => (barred(*refusal), Code::FailedPrecondition),
         HubError::Unavailable(error) => return unavailable(error),
-        HubError::Open(..) if error.lacks_room() => return unavailable(&Unavailable::DiskFull),
+        HubError::Open(..) if error.is_out_of_space() => return unavailable(&Unavailable::DiskFull),
         HubError::Open(..) => (&codes::UNAVAILABLE, Code::Unavailable),
     };
     coded(kind, code, error.to_string())
@@ -111,22 +111,22 @@ pub(super) fn hub(error: &HubError) -> Status {
 pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
     match refusal {
         Refusal::InstanceNotFound => {
-            let told = format!("an instance with id {instance:?} was not found (no such instance exists)");
-            coded(&codes::INSTANCE_NOT_FOUND, Code::NotFound, told)
+            let message = format!("an instance with id {instance:?} was not found (no such instance exists)");
+            coded(&codes::INSTANCE_NOT_FOUND, Code::NotFound, message)
         }
         Refusal::InstanceExists => {
-            let told = format!(
+            let message = format!(
                 "an instance with id {instance:?} already exists (orchestration instance already exists)"
             );
-            coded(&codes::INSTANCE_EXISTS, Code::AlreadyExists, told)
+            coded(&codes::INSTANCE_EXISTS, Code::AlreadyExists, message)
         }
         Refusal::InboxFull => {
-            let told = format!("the inbox of instance {instance:?} is full; the event was rejected");
-            coded(&codes::INBOX_FULL, Code::ResourceExhausted, told)
+            let message = format!("the inbox of instance {instance:?} is full; the event was rejected");
+            coded(&codes::INBOX_FULL, Code::ResourceExhausted, message)
         }
         Refusal::MailboxFull => {
-            let told = format!("the mailbox of entity {instance:?} is full; the signal was rejected");
-            coded(&codes::MAILBOX_FULL, Code::ResourceExhausted, told)
+            let message = format!("the mailbox of entity {instance:?} is full; the signal was rejected");
+            coded(&codes::MAILBOX_FULL, Code::ResourceExhausted, message)
         }
         Refusal::TooManySchedules => {
             coded(&codes::SCHEDULES_FULL, Code::ResourceExhausted, "there are too many schedules")
@@ -137,10 +137,10 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
         Refusal::Conflict => coded(&codes::TRANSACTION_CONFLICT, Code::Aborted, "a version has changed"),
         Refusal::Fenced => coded(&codes::PROCESS_FENCED, Code::FailedPrecondition, "the fence is stale"),
         Refusal::KeyReused => {
-            let told = format!(
+            let message = format!(
                 "this idempotency key was already used with a different name or input for {instance:?}"
             );
-            coded(&codes::IDEMPOTENCY_KEY_REUSED, Code::InvalidArgument, told)
+            coded(&codes::IDEMPOTENCY_KEY_REUSED, Code::InvalidArgument, message)
         }
         Refusal::StaleWorkItem => stale(),
         Refusal::EpochOver => coded(
@@ -175,8 +175,8 @@ pub(super) fn text_reserved() -> String {
 
 /// The JavaScript SDK matches on this wording.
 fn not_allowed(kind: &codes::Code, instance: &str, why: &str, what: &str) -> Status {
-    let told = format!("instance {instance:?} {why}: a {what} is not allowed; nothing was changed");
-    coded(kind, Code::FailedPrecondition, told)
+    let message = format!("instance {instance:?} {why}: a {what} is not allowed; nothing was changed");
+    coded(kind, Code::FailedPrecondition, message)
 }
 
 /// Whether the status came from [`stale`].
@@ -210,8 +210,8 @@ pub(super) fn unexpected(what: &impl std::fmt::Debug) -> Status {
 }
 
 /// An internal invariant was violated.
-pub(super) fn defect(told: String) -> Status {
-    coded(&codes::INTERNAL, Code::Internal, told)
+pub(super) fn defect(message: String) -> Status {
+    coded(&codes::INTERNAL, Code::Internal, message)
 }
 
 /// A status code's name, as metrics show it.

@@ -45,7 +45,7 @@ pub(super) async fn read<In: Message + Default>(
     shared: &Shared,
     rpc: Rpc,
 ) -> Result<(In, InflatedShare), Box<Refused>> {
-    let mut gathered = Gathered::default();
+    let mut gathered = PartialBody::default();
     let inflated = gathered.fill(&mut body, shared, rpc).await;
     let message = inflated.and_then(|inflated| match inflated {
         Some((message, share)) => Ok((decode(&message, rpc)?, share)),
@@ -59,7 +59,7 @@ fn decode<In: Message + Default>(message: &[u8], rpc: Rpc) -> Result<In, Status>
     let message = translated.as_deref().unwrap_or(message);
     message_limit::check_call(message, rpc)?;
     In::decode(message)
-        .or_else(|error| In::decode(invalid_utf8::mended(message, rpc).ok_or(error)?.as_slice()))
+        .or_else(|error| In::decode(invalid_utf8::sanitized(message, rpc).ok_or(error)?.as_slice()))
         .map_err(|error| unreadable(&format!("decode the request: {error}")))
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn read_on(
         let Some(data) = data_of(body.frame().await)? else { return Ok(None) };
         *ahead = data;
     }
-    let (mut gathered, mut room) = (Gathered::default(), Reservation::of(&shared.from_workers));
+    let (mut gathered, mut reservation) = (PartialBody::default(), Reservation::of(&shared.from_workers));
     loop {
         let is_whole = gathered.take_from(ahead);
         gathered.check(shared.options.message_bytes_max)?;
@@ -89,7 +89,7 @@ pub(super) async fn read_on(
         if is_whole {
             break;
         }
-        room.hold(gathered.bytes().len())?;
+        reservation.hold(gathered.bytes().len())?;
         let Some(data) = next(body, &shared.options).await? else { break };
         *ahead = data;
     }
@@ -144,8 +144,8 @@ impl<'a> Reservation<'a> {
 }
 
 /// gRPC prescribes INTERNAL for this.
-fn unreadable(told: &str) -> Status {
-    status::coded(&codes::BODY_INVALID, Code::Internal, told)
+fn unreadable(message: &str) -> Status {
+    status::coded(&codes::BODY_INVALID, Code::Internal, message)
 }
 
 /// Awaits input from the caller, with an idle timeout.
@@ -171,12 +171,12 @@ fn announced(mut begun: impl Buf) -> Option<usize> {
 
 /// The received part of a body. Invariant: `rest` is empty or holds everything.
 #[derive(Default)]
-struct Gathered {
+struct PartialBody {
     first: Bytes,
     rest: BytesMut,
 }
 
-impl Gathered {
+impl PartialBody {
     /// Reads the whole body. If its message is compressed, returns it decompressed.
     async fn fill(
         &mut self,
@@ -185,11 +185,11 @@ impl Gathered {
         rpc: Rpc,
     ) -> Result<Option<(Vec<u8>, InflatedShare)>, Status> {
         let budget = if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients };
-        let mut room = Reservation::of(budget);
+        let mut reservation = Reservation::of(budget);
         while let Some(data) = next(body, &shared.options).await? {
             self.add(data);
             self.check(shared.options.message_bytes_max)?;
-            room.hold(self.bytes().len())?;
+            reservation.hold(self.bytes().len())?;
         }
         if !is_compressed(self.bytes()) {
             return Ok(None);
@@ -233,8 +233,8 @@ impl Gathered {
             return Err(compression::unsupported());
         }
         if announced > bytes_max {
-            let told = format!("the message has {announced} bytes, exceeding the limit of {bytes_max}");
-            return Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told));
+            let message = format!("the message has {announced} bytes, exceeding the limit of {bytes_max}");
+            return Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, message));
         }
         if self.bytes().len() > PREFIX_BYTES + announced {
             return Err(unreadable("the unary request has more than one message"));
@@ -262,7 +262,7 @@ pub(super) enum AnswerBody {
     /// One message, then OK trailers.
     Message(Bytes),
     /// Only the OK trailers remain.
-    Well,
+    OkTrailers,
     /// A stream, or another service's response.
     Other(tonic::body::Body),
 }
@@ -308,8 +308,8 @@ impl Body for AnswerBody {
             return Pin::new(body).poll_frame(context);
         }
         let (frame, next) = match std::mem::take(&mut *self) {
-            Self::Message(bytes) => (Frame::data(bytes), Self::Well),
-            Self::Well => {
+            Self::Message(bytes) => (Frame::data(bytes), Self::OkTrailers),
+            Self::OkTrailers => {
                 (Frame::trailers(only(Status::GRPC_STATUS, HeaderValue::from_static("0"))), Self::Empty)
             }
             Self::Empty | Self::Other(_) => return Poll::Ready(None),
@@ -321,7 +321,7 @@ impl Body for AnswerBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Empty => true,
-            Self::Message(_) | Self::Well => false,
+            Self::Message(_) | Self::OkTrailers => false,
             Self::Other(body) => body.is_end_stream(),
         }
     }
@@ -337,7 +337,7 @@ mod tests {
     const BYTES_MAX: usize = 64;
 
     fn gathered(pieces: &[&[u8]]) -> Result<Bytes, Code> {
-        let mut gathered = Gathered::default();
+        let mut gathered = PartialBody::default();
         for piece in pieces {
             gathered.add(Bytes::copy_from_slice(piece));
             gathered.check(BYTES_MAX).map_err(|status| status.code())?;
@@ -358,7 +358,7 @@ mod tests {
     fn stream_decodes_the_same_for_any_chunking() {
         let stream = b"\0\0\0\0\x03abc\0\0\0\0\0\0\0\0\0\x01d";
         for size in 1..=stream.len() {
-            let (mut gathered, mut found) = (Gathered::default(), Vec::new());
+            let (mut gathered, mut found) = (PartialBody::default(), Vec::new());
             for mut ahead in stream.chunks(size).map(Bytes::from_static) {
                 while gathered.take_from(&mut ahead) {
                     found.push(Bytes::copy_from_slice(std::mem::take(&mut gathered).message().unwrap()));
@@ -396,7 +396,7 @@ mod tests {
     #[test]
     fn a_message_with_an_unknown_flag_or_too_large_is_refused_with_a_code() {
         for (prefix, code) in [(b"\x02\0\0\0\x01", "OL-2022"), (b"\0\0\0\0\x41", "OL-2020")] {
-            let mut gathered = Gathered::default();
+            let mut gathered = PartialBody::default();
             gathered.add(Bytes::from_static(prefix));
             let refusal = gathered.check(BYTES_MAX).unwrap_err();
             assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), code);
@@ -405,7 +405,7 @@ mod tests {
 
     #[test]
     fn a_request_without_a_message_is_refused_with_a_code() {
-        let refusal = Gathered::default().message().unwrap_err();
+        let refusal = PartialBody::default().message().unwrap_err();
         assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), "OL-2021");
     }
 

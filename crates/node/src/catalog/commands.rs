@@ -30,7 +30,7 @@ impl CatalogClient {
             let request = Request::Catalog(self.numbered(command));
             let outcome = self.member.route.ask(&self.admission, request, None).await;
 
-            outcome.inspect_err(|_| self.hubs_in_doubt.notify_one())?.into_catalog()
+            outcome.inspect_err(|_| self.hub_sync_needed.notify_one())?.into_catalog()
         })
     }
 

@@ -39,7 +39,7 @@ pub struct CatalogClient {
     data_dir: PathBuf,
     published: Published,
     /// Notified when the open hubs may differ from the catalog's, for example after an unknown outcome.
-    pub(crate) hubs_in_doubt: Notify,
+    pub(crate) hub_sync_needed: Notify,
 }
 
 impl CatalogClient {
@@ -59,7 +59,7 @@ impl CatalogClient {
             disk: Arc::clone(disk),
             data_dir,
             published: Published::default(),
-            hubs_in_doubt: Notify::new(),
+            hub_sync_needed: Notify::new(),
         }
     }
 

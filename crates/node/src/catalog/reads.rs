@@ -66,7 +66,7 @@ impl CatalogClient {
         Box::pin(async move {
             let agreed = self.gateway.agreed();
             if edition > agreed.edition() {
-                agreed.hear(self.cluster_settings().await?.edition());
+                agreed.raise_to(self.cluster_settings().await?.edition());
             }
             Ok(edition <= agreed.edition())
         })

@@ -53,18 +53,18 @@ fn hash(answers: &[Bytes]) -> Vec<u8> {
 
 impl CacheFile {
     pub fn of(layout: &Layout) -> Self {
-        let said = [
+        let results = [
             QueryResult::Nodes((layout.cluster_settings, layout.nodes.clone())),
             QueryResult::Hubs(layout.hubs.clone()),
             QueryResult::Placements(layout.placements.clone()),
         ];
-        Self::of_answers(said, layout.heard_at)
+        Self::of_answers(results, layout.heard_at)
     }
 
-    pub fn of_answers(said: impl IntoIterator<Item = QueryResult>, heard_at: Duration) -> Self {
-        let answers: Vec<Bytes> = said.into_iter().map(|answer| calls::answer(&Ok(answer))).collect();
-        let heard_at = u64::try_from(heard_at.as_millis()).unwrap_or(u64::MAX);
-        Self { hash: hash(&answers), answers, heard_at }
+    pub fn of_answers(results: impl IntoIterator<Item = QueryResult>, received_at: Duration) -> Self {
+        let answers: Vec<Bytes> = results.into_iter().map(|answer| calls::answer(&Ok(answer))).collect();
+        let received_at = u64::try_from(received_at.as_millis()).unwrap_or(u64::MAX);
+        Self { hash: hash(&answers), answers, heard_at: received_at }
     }
 
     /// `None` if the file is corrupt.
@@ -94,8 +94,8 @@ impl CacheFile {
     }
 
     pub fn layout(self) -> Option<Layout> {
-        let heard_at = Duration::from_millis(self.heard_at);
-        let mut layout = Layout { heard_at, is_kept: true, ..Layout::default() };
+        let received_at = Duration::from_millis(self.heard_at);
+        let mut layout = Layout { heard_at: received_at, is_kept: true, ..Layout::default() };
         for answer in self.answers {
             match calls::read_answer(answer).ok()?.ok()? {
                 QueryResult::Nodes((cluster_settings, nodes)) => {
@@ -163,18 +163,18 @@ impl OnDisk {
 }
 
 impl Node {
-    fn kept_path(&self) -> PathBuf {
+    fn cache_path(&self) -> PathBuf {
         self.config.node.data_dir.join(LAYOUT_FILE)
     }
 
     /// Writes the layout to disk if it has changed.
     pub(super) fn cache_layout(&self, layout: &Layout) {
         let mut on_disk = self.peer_handler.on_disk.lock().unwrap_or_else(PoisonError::into_inner);
-        on_disk.keep(&*self.platform.disk, &self.kept_path(), CacheFile::of(layout));
+        on_disk.keep(&*self.platform.disk, &self.cache_path(), CacheFile::of(layout));
     }
 
-    fn read_kept(&self) -> std::io::Result<Option<Layout>> {
-        Ok(CacheFile::read(&*self.platform.disk, &self.kept_path())?.and_then(CacheFile::layout))
+    fn read_cached(&self) -> std::io::Result<Option<Layout>> {
+        Ok(CacheFile::read(&*self.platform.disk, &self.cache_path())?.and_then(CacheFile::layout))
     }
 
     /// The cached layout, if there is one and the catalog has not responded since this node started.
@@ -182,7 +182,7 @@ impl Node {
         if self.is_ready() {
             return None;
         }
-        let read = tokio::task::block_in_place(|| self.read_kept());
+        let read = tokio::task::block_in_place(|| self.read_cached());
         let Some(layout) = read.inspect_err(|why| tracing::debug!(%why, "no catalog cache")).ok()? else {
             tracing::warn!(code = codes::CATALOG_NOT_KEPT.id, "the catalog cache is corrupt");
             return None;
@@ -219,7 +219,7 @@ impl Node {
     }
 
     /// Caches the credentials, which contain only hashes of secrets. A single-node deployment needs no cache.
-    pub(crate) fn keep_credentials(&self, on_disk: &mut OnDisk, credentials: &[CredentialView]) {
+    pub(crate) fn cache_credentials(&self, on_disk: &mut OnDisk, credentials: &[CredentialView]) {
         if self.is_one_of_several() {
             let now = CacheFile::of_answers(
                 [QueryResult::Credentials(credentials.to_vec())],
@@ -237,7 +237,7 @@ impl Node {
     }
 
     /// Waits until the node falls back to its cached layout, then returns the cached credentials.
-    pub(crate) async fn credentials_as_kept(&self) -> Option<Vec<CredentialView>> {
+    pub(crate) async fn cached_credentials(&self) -> Option<Vec<CredentialView>> {
         self.catalog.watch().wait_for(|layout| layout.is_kept).await;
         let kept =
             tokio::task::block_in_place(|| CacheFile::read(&*self.platform.disk, &self.credentials_path()));
@@ -257,9 +257,9 @@ mod tests {
         let mut on_disk = OnDisk::default();
         disk.fail_writes(1);
         on_disk.keep(&disk, path, CacheFile::of(&layout));
-        assert!(!disk.exists(path).expect("a disk that answers"));
+        assert!(!disk.exists(path).expect("a working disk"));
         on_disk.keep(&disk, path, CacheFile::of(&layout));
-        assert!(disk.exists(path).expect("a disk that answers"));
+        assert!(disk.exists(path).expect("a working disk"));
         let writes = disk.counters().writes;
         on_disk.keep(&disk, path, CacheFile::of(&layout));
         assert_eq!(disk.counters().writes, writes, "it is there already");

@@ -15,7 +15,7 @@ use replication::{CorruptReplica, LogId, ReplicaId};
 use runtime::observe::codes;
 use runtime::transport::frame::Raft;
 use storage::tables::snapshot;
-use storage::{GroupKey, Remains};
+use storage::{GroupKey, SurvivingTail};
 use tokio::sync::Notify;
 
 use super::Broken;
@@ -44,7 +44,7 @@ impl CorruptReplicas {
     }
 
     /// Records what WAL recovery salvaged of the corrupt groups.
-    pub fn found(&self, remains: &BTreeMap<GroupKey, Remains>) {
+    pub fn found(&self, remains: &BTreeMap<GroupKey, SurvivingTail>) {
         let all =
             remains.iter().filter_map(|(key, remains)| Some((*key, CorruptReplica::of(*key, remains)?)));
         self.lock().all = all.collect();
@@ -61,12 +61,12 @@ impl CorruptReplicas {
     }
 
     /// Checks whether a message to an unopened replica covers it.
-    pub fn heard(&self, message: &Raft) {
+    pub fn on_message(&self, message: &Raft) {
         let Inner { all, covered } = &mut *self.lock();
-        for (key, suspect) in all.iter() {
-            let is_meant = place_of(*key) == (HubId(message.hub), PartitionId(message.partition));
-            if is_meant && suspect.is_covered_by(ReplicaId(message.from), message.bytes.clone()) {
-                covered.insert(*key, suspect.floor());
+        for (key, corrupt) in all.iter() {
+            let is_match = place_of(*key) == (HubId(message.hub), PartitionId(message.partition));
+            if is_match && corrupt.is_covered_by(ReplicaId(message.from), message.bytes.clone()) {
+                covered.insert(*key, corrupt.floor());
                 self.covered.notify_one();
             }
         }
@@ -81,22 +81,22 @@ impl CorruptReplicas {
 impl Node {
     /// Wipes and reopens covered replicas. Never returns. Candidates repeat their requests, so a failed attempt needs
     /// no retry of its own.
-    pub(super) async fn keep_suspects(&self) {
-        let suspects = &self.peer_handler.suspects;
+    pub(super) async fn resync_corrupt_replicas(&self) {
+        let corrupt_replicas = &self.peer_handler.corrupt_replicas;
         loop {
-            suspects.covered.notified().await;
-            for (key, floor) in suspects.take_covered() {
+            corrupt_replicas.covered.notified().await;
+            for (key, floor) in corrupt_replicas.take_covered() {
                 if self.peer_handler.unopened().contains(&(key, Broken::Damaged(key))) {
-                    self.begin_blank(key, floor);
+                    self.wipe_and_resync(key, floor);
                 }
             }
         }
     }
 
-    fn begin_blank(&self, key: GroupKey, floor: LogId) {
+    fn wipe_and_resync(&self, key: GroupKey, floor: LogId) {
         let (layout, place @ (id, partition)) = (self.catalog.cached(), place_of(key));
         let hub = layout.hubs.iter().find(|hub| hub.id == id);
-        let Some(replica_spec) = blank_spec(&layout, key, self.gateway().me(), self.leader_of(place)) else {
+        let Some(replica_spec) = resync_spec(&layout, key, self.gateway().me(), self.leader_of(place)) else {
             return;
         };
         if (hub.is_none() && id != CATALOG) || self.check_lineage(key).is_err() {
@@ -106,7 +106,7 @@ impl Node {
         if let Err(error) = tokio::task::block_in_place(|| clear(&*self.platform.disk, &path, floor)) {
             return tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
         }
-        self.peer_handler.mended(place);
+        self.peer_handler.mark_repaired(place);
         self.open_replica(place, &replica_spec, hub);
         if self.registry.get(id, partition).is_none() && !self.peer_handler.is_broken(id, partition) {
             // For example, the disk is full.
@@ -124,7 +124,7 @@ impl Node {
 }
 
 /// How to reopen a covered replica. `None` if a `leader` can replace it instead, or the layout lacks its group.
-pub fn blank_spec(
+pub fn resync_spec(
     layout: &Layout,
     key: GroupKey,
     here: NodeId,
@@ -140,12 +140,12 @@ pub fn blank_spec(
 /// Durably moves the tables at `path` aside, since they would be ahead of an empty log. They are kept for diagnosis.
 /// The name includes `floor`, so that a second attempt does not overwrite them with its empty file.
 pub fn clear(disk: &dyn Disk, path: &Path, floor: LogId) -> Result<(), storage::Error> {
-    let aside = path.with_extension(format!("{}.damaged", floor.index));
-    let unknown = |source| storage::Error::Io { doing: "look for", path: aside.clone(), source };
-    if disk.exists(&aside).map_err(unknown)? {
+    let damaged_path = path.with_extension(format!("{}.damaged", floor.index));
+    let unknown = |source| storage::Error::Io { doing: "look for", path: damaged_path.clone(), source };
+    if disk.exists(&damaged_path).map_err(unknown)? {
         snapshot::remove(disk, path)
     } else {
-        snapshot::put_aside(disk, path, &aside)
+        snapshot::move_aside(disk, path, &damaged_path)
     }
 }
 

@@ -7,17 +7,17 @@ use storage::GroupKey;
 use crate::Node;
 
 impl Node {
-    pub(crate) fn without_room(&self) -> Vec<GroupKey> {
-        if self.peer_handler.room.is_empty() {
+    pub(crate) fn groups_out_of_space(&self) -> Vec<GroupKey> {
+        if self.peer_handler.shortages.is_empty() {
             return Vec::new();
         }
         let free = self.platform.disk.free_bytes(&self.config.node.data_dir).unwrap_or(0);
-        self.peer_handler.room.lacking(free, self.platform.clock.monotonic())
+        self.peer_handler.shortages.lacking(free, self.platform.clock.monotonic())
     }
 
     /// The health condition for current shortages, if any.
-    pub fn lack_of_room(&self) -> Option<Condition> {
-        let (count, directory) = (self.without_room().len(), self.config.node.data_dir.display());
+    pub fn shortage_condition(&self) -> Option<Condition> {
+        let (count, directory) = (self.groups_out_of_space().len(), self.config.node.data_dir.display());
         (count > 0).then(|| Condition {
             code: &codes::ROWS_TOO_LARGE,
             detail: format!(

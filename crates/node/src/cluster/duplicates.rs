@@ -18,7 +18,7 @@ pub(super) struct DuplicateNodes {
     /// This node's sessions.
     pub(super) own: Processes,
     /// The sessions that each peer last reported.
-    pub(super) said: BTreeMap<NodeId, Processes>,
+    pub(super) reported: BTreeMap<NodeId, Processes>,
     /// When a connected process first conflicted with the given winning incarnation.
     since: BTreeMap<(Peer, u64), Duration>,
     refused: BTreeSet<Peer>,
@@ -26,25 +26,25 @@ pub(super) struct DuplicateNodes {
 
 impl DuplicateNodes {
     /// The processes to reject, if that set has changed. A restarting node looks like two until the last session of
-    /// its old process ends, so `patience` must be longer than that. Reports can be stale, so a rejection lasts only
+    /// its old process ends, so `timeout` must be longer than that. Reports can be stale, so a rejection lasts only
     /// as long as the report behind it.
-    pub(super) fn look(&mut self, me: NodeId, now: Duration, patience: Duration) -> Option<BTreeSet<Peer>> {
+    pub(super) fn observe(&mut self, me: NodeId, now: Duration, timeout: Duration) -> Option<BTreeSet<Peer>> {
         let differs = |peer: Peer| {
-            let counts = *self.said.range(..me).find_map(|(_, heard)| heard.get(&peer.node))?;
+            let counts = *self.reported.range(..me).find_map(|(_, reported)| reported.get(&peer.node))?;
             let case = (peer, counts);
             let since = self.since.get(&case).copied().unwrap_or(now);
             (counts != case.0.incarnation).then_some((case, since))
         };
-        let heard =
+        let reported =
             self.own.iter().map(|(node, incarnation)| Peer { node: *node, incarnation: *incarnation });
-        self.since = heard.chain(self.refused.iter().cloned()).filter_map(differs).collect();
-        let certain = self.since.iter().filter(|(_, since)| **since + patience <= now);
+        self.since = reported.chain(self.refused.iter().cloned()).filter_map(differs).collect();
+        let certain = self.since.iter().filter(|(_, since)| **since + timeout <= now);
         let refused: BTreeSet<Peer> = certain.map(|((peer, _), _)| peer.clone()).collect();
         (std::mem::replace(&mut self.refused, refused) != self.refused).then(|| self.refused.clone())
     }
 
     /// Whether a pending conflict may become a rejection without any new report.
-    pub(super) fn is_in_doubt(&self) -> bool {
+    pub(super) fn has_pending_conflict(&self) -> bool {
         self.since.len() > self.refused.len()
     }
 }
@@ -56,14 +56,15 @@ mod tests {
     /// Whether node 3 rejects process 70 of node 9, given its peers' reports in each second.
     fn refused(seconds: &[&[(u64, u64)]]) -> bool {
         let of_nine = |incarnation| Processes::from([(NodeId(9), incarnation)]);
-        let mut twins = DuplicateNodes { own: of_nine(70), ..DuplicateNodes::default() };
-        for (second, said) in (0..).zip(seconds) {
-            twins.said = said.iter().map(|(node, heard)| (NodeId(*node), of_nine(*heard))).collect();
-            if twins.look(NodeId(3), Duration::from_secs(second), Duration::from_secs(2)).is_some() {
-                twins.own.clear();
+        let mut duplicates = DuplicateNodes { own: of_nine(70), ..DuplicateNodes::default() };
+        for (second, reported) in (0..).zip(seconds) {
+            duplicates.reported =
+                reported.iter().map(|(node, heard)| (NodeId(*node), of_nine(*heard))).collect();
+            if duplicates.observe(NodeId(3), Duration::from_secs(second), Duration::from_secs(2)).is_some() {
+                duplicates.own.clear();
             }
         }
-        !twins.refused.is_empty()
+        !duplicates.refused.is_empty()
     }
 
     #[test]

@@ -14,7 +14,7 @@ use runtime::health::{self, Condition};
 use runtime::observe::codes::{self, Weight};
 
 use crate::Node;
-use crate::queued::Trouble;
+use crate::queued::QueueError;
 
 /// The time between self-checks.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
@@ -27,8 +27,8 @@ impl Node {
         let full = |report: &Report| {
             let About { subject, source, property } = &report.about;
             let Kind::Node(node) = subject.kind() else { return None };
-            let is_of_room = property == codes::DISK_FULL.id || property == codes::ROWS_TOO_LARGE.id;
-            (source == SOURCE_OWN && is_of_room).then(|| (node, report.expires()))
+            let is_about_space = property == codes::DISK_FULL.id || property == codes::ROWS_TOO_LARGE.id;
+            (source == SOURCE_OWN && is_about_space).then(|| (node, report.expires()))
         };
         Ok(self.catalog.reports().await?.iter().filter_map(full).collect())
     }
@@ -40,18 +40,20 @@ impl Node {
             let health = if code.weight == Weight::Error { Health::Error } else { Health::Warning };
             Finding::own(code.id, health, detail)
         };
-        let broken = |trouble: Trouble| Condition { code: &codes::QUEUE_BROKEN, detail: trouble.to_string() };
-        let standing = health::standing(&self.config, &self.metrics).into_iter().chain(self.lack_of_room());
-        let standing = standing.chain(self.unreplaced_volatile()).chain(self.tasks.conditions());
-        standing.chain(ending).chain(self.queued().trouble().map(broken)).map(finding).collect()
+        let broken =
+            |condition: QueueError| Condition { code: &codes::QUEUE_BROKEN, detail: condition.to_string() };
+        let conditions =
+            health::standing(&self.config, &self.metrics).into_iter().chain(self.shortage_condition());
+        let conditions = conditions.chain(self.unreplaced_volatile()).chain(self.tasks.conditions());
+        conditions.chain(ending).chain(self.queued().fault().map(broken)).map(finding).collect()
     }
 
     /// Sends reports periodically. Never returns.
     pub(crate) async fn keep_reporting(&self) {
-        let mut looks = tokio::time::interval(REPORT_EVERY);
-        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticker = tokio::time::interval(REPORT_EVERY);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            looks.tick().await;
+            ticker.tick().await;
             if self.catalog.keeps_reports()
                 && let Err(why) = self.report().await
             {
@@ -79,7 +81,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::cluster::{Net, PATIENCE, start};
+    use crate::testing::cluster::{Net, TIMEOUT, start};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn full_disk_is_reported_to_replica_placement() {
@@ -87,7 +89,7 @@ mod tests {
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         let (mut watch, mut last) = (member.node.catalog().watch(), None);
         let raised = watch.wait_for(|_| member.node.catalog.keeps_reports());
-        drop(tokio::time::timeout(PATIENCE, raised).await.expect("the catalog keeps reports"));
+        drop(tokio::time::timeout(TIMEOUT, raised).await.expect("the catalog keeps reports"));
         assert!(member.node.layout_after(&mut last).await.expect("an answer").absent.full.is_empty());
         member.node.metrics().log.disk_full.set(1);
         member.node.report().await.expect("the catalog takes it");

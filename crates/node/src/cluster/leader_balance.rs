@@ -35,19 +35,19 @@ type Group = (HubId, PartitionId);
 pub struct Leaders {
     known: BTreeMap<Group, NodeId>,
     since: Duration,
-    asked: BTreeMap<Group, Asked>,
+    asked: BTreeMap<Group, PendingTransfer>,
 }
 
 /// A requested leadership transfer.
 #[derive(Debug)]
-struct Asked {
+struct PendingTransfer {
     /// The lease epoch and the pinned node at the time of the request.
     why: (u64, Option<NodeId>),
     first: Duration,
     last: Duration,
 }
 
-impl Asked {
+impl PendingTransfer {
     fn is_due(&self, now: Duration) -> bool {
         let is_awaited = self.why.1.is_some() && now < self.first + MOVE_MAX;
         self.last + if is_awaited { AGAIN_SOON } else { AGAIN } <= now
@@ -56,7 +56,7 @@ impl Asked {
 
 /// The inputs of one balancing pass.
 #[derive(Debug)]
-pub struct Around<'a> {
+pub struct BalanceInputs<'a> {
     /// The last layout read from the catalog.
     pub layout: &'a Layout,
     /// The nodes that can lead.
@@ -73,8 +73,8 @@ pub struct Around<'a> {
 
 impl Leaders {
     /// The transfers that node `here` should start now.
-    pub fn hand_overs(&mut self, around: Around<'_>, here: NodeId, now: Duration) -> Vec<HandOver> {
-        let Around { layout, seen, absent, leases, leaders, held } = around;
+    pub fn hand_overs(&mut self, around: BalanceInputs<'_>, here: NodeId, now: Duration) -> Vec<HandOver> {
+        let BalanceInputs { layout, seen, absent, leases, leaders, held } = around;
         // A node that is about to return or be replaced would change the balance.
         let is_whole = absent.nodes.keys().all(|node| absent.is_replaced(*node));
         if self.known != leaders || !is_whole {
@@ -84,7 +84,7 @@ impl Leaders {
             self.known.clone_from(&leaders);
         }
         // An operator's new request does not wait out the retry delay of an aborted one.
-        self.asked.retain(|group, asked| asked.why.1 == held.get(group).copied());
+        self.asked.retain(|group, pending| pending.why.1 == held.get(group).copied());
         let one_site = leases.iter().filter(|lease| lease.policy.ownership() == Ownership::OneSite);
         let preferred = |hub: &HubView| {
             let nodes = layout.nodes.iter().filter(|node| hub.placement.prefers(node));
@@ -109,13 +109,13 @@ impl Leaders {
         let mut steps = leadership.hand_overs(&layout.placements);
         steps.retain(|step| {
             let why = (epoch(step.group.0), leadership.held.get(&step.group).copied());
-            let asked = self.asked.get(&step.group).filter(|asked| asked.why == why);
-            let asks = step.from == here && asked.is_none_or(|asked| asked.is_due(now));
-            if asks {
-                let first = asked.map_or(now, |asked| asked.first);
-                self.asked.insert(step.group, Asked { why, first, last: now });
+            let pending = self.asked.get(&step.group).filter(|pending| pending.why == why);
+            let should_request = step.from == here && pending.is_none_or(|pending| pending.is_due(now));
+            if should_request {
+                let first = pending.map_or(now, |pending| pending.first);
+                self.asked.insert(step.group, PendingTransfer { why, first, last: now });
             }
-            asks
+            should_request
         });
         steps
     }
@@ -132,7 +132,7 @@ impl Node {
         let now = self.platform.clock.monotonic();
         let groups = layout.placements.iter().map(|placement| (placement.hub, placement.partition));
         let absent = &self.absent(&layout.nodes);
-        let around = Around {
+        let around = BalanceInputs {
             layout,
             seen,
             absent,
@@ -147,7 +147,7 @@ impl Node {
                 tracing::info!(hub = group.0.0, partition = group.1.0, %to, "transferring partition leadership");
                 address.send(Event::HandOver { to: vec![replica] });
                 if absent.slow_links.contains(&from) && !absent.slow_links.contains(&to) {
-                    address.send(Event::StepAside);
+                    address.send(Event::PauseLeader);
                 }
             }
         }
@@ -157,11 +157,11 @@ impl Node {
     pub async fn move_leader(&self, group: Group, to: NodeId) -> bool {
         self.hold(group, to, HELD);
         let leads = self.gateway().route(group);
-        let is_there = tokio::time::timeout(MOVE_MAX, leads.until_at(to)).await.is_ok();
-        if !is_there {
+        let has_moved = tokio::time::timeout(MOVE_MAX, leads.until_at(to)).await.is_ok();
+        if !has_moved {
             self.hold(group, to, Duration::ZERO);
         }
-        is_there
+        has_moved
     }
 
     /// Broadcasts a leader pin and its duration.
@@ -205,7 +205,7 @@ mod tests {
         };
         let layout = Layout { placements: (0..8).map(placement).collect(), ..Layout::default() };
         let group = |partition: u32| (HubId(1), PartitionId(partition));
-        let around = Around {
+        let around = BalanceInputs {
             layout: &layout,
             seen: &SiteView::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()),
             absent: &Absent::default(),
@@ -223,8 +223,8 @@ mod tests {
         assert_eq!(asked(&mut memory, 100, &[]), []);
         assert_eq!(asked(&mut memory, 104, &[]), []);
         assert_eq!(asked(&mut memory, 105, &[]).len(), 1);
-        assert_eq!(asked(&mut memory, 106, &[]), [], "it is on its way");
-        assert_eq!(asked(&mut memory, 125, &[]).len(), 1, "the heir was not ready");
+        assert_eq!(asked(&mut memory, 106, &[]), [], "the move is in progress");
+        assert_eq!(asked(&mut memory, 125, &[]).len(), 1, "the successor was not ready");
     }
 
     #[test]
@@ -232,7 +232,7 @@ mod tests {
         let mut memory = Leaders::default();
         assert_eq!(asked(&mut memory, 100, &[(3, 2)]), [(3, 2)]);
         assert_eq!(asked(&mut memory, 101, &[(3, 2)]), []);
-        assert_eq!(asked(&mut memory, 102, &[(3, 3)]), [(3, 3)], "he has thought again");
+        assert_eq!(asked(&mut memory, 102, &[(3, 3)]), [(3, 3)], "the operator changed the decision");
         assert_eq!(asked_of(3, &mut memory, 103, &[(3, 3)]), []);
         assert_eq!(asked(&mut memory, 104, &[(3, 3)]), [(3, 3)], "it came back");
     }

@@ -11,7 +11,7 @@ use engine::serving::Lineages;
 use platform::{Disk, Mode};
 use prost::Message as _;
 use runtime::observe::codes;
-use runtime::transport::frame::{Begun, Kind};
+use runtime::transport::frame::{Kind, NewLineage};
 use runtime::transport::links::Lane;
 
 use super::catalog_cache::replace;
@@ -32,7 +32,7 @@ pub struct LineageStore {
 struct LineageFile {
     /// See [`LineageStore::lineages`].
     #[prost(message, repeated, tag = "1")]
-    begun: Vec<Begun>,
+    begun: Vec<NewLineage>,
     /// See [`LineageStore::longest`], in milliseconds.
     #[prost(uint64, tag = "2")]
     longest: u64,
@@ -45,7 +45,11 @@ impl From<&LineageStore> for LineageFile {
     fn from(histories: &LineageStore) -> Self {
         let LineageStore { lineages, longest } = histories;
         let longest = u64::try_from(longest.as_millis()).unwrap_or(u64::MAX);
-        Self { begun: lineages.iter().map(Begun::from).collect(), longest, mark: !lineages.mark() ^ longest }
+        Self {
+            begun: lineages.iter().map(NewLineage::from).collect(),
+            longest,
+            mark: !lineages.mark() ^ longest,
+        }
     }
 }
 
@@ -77,7 +81,7 @@ pub fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<LineageStore> {
 
 impl Leasing {
     /// Handles a request to persist a new lineage. The sender retries until this seed node confirms.
-    pub(super) fn begins(&self, from: NodeId, begun: Begun) {
+    pub(super) fn begins(&self, from: NodeId, begun: NewLineage) {
         if self.enforce(begun.into()) {
             let _sent = self.links.send(from, Lane::Urgent, Kind::Began(begun));
         }
@@ -100,7 +104,7 @@ impl Leasing {
 
 impl Node {
     /// Persists this node's pending state.
-    pub(super) fn keep_histories(&self) {
+    pub(super) fn persist_lineages(&self) {
         let leasing = &self.peer_handler.leasing;
         let Some(histories) = leasing.wanted() else { return };
         let kept = LineageFile::from(&histories);

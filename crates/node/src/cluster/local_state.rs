@@ -48,7 +48,7 @@ impl LocalState for Node {
     }
 
     fn oversized_replicas(&self) -> Vec<GroupKey> {
-        self.without_room()
+        self.groups_out_of_space()
     }
 
     fn known_leader(&self, group: Group) -> Option<NodeId> {
@@ -76,6 +76,6 @@ fn fault_of(replica: &ReplicaHandle) -> Option<ReplicaFault> {
     match (replica.is_damaged(), replica.has_halted()) {
         (true, true) => Some(ReplicaFault::Halted),
         (true, false) => Some(ReplicaFault::Damaged),
-        (false, _) => replica.has_rot().then_some(ReplicaFault::Rot),
+        (false, _) => replica.has_corruption().then_some(ReplicaFault::Corruption),
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use engine::catalog::PlacementView;
 use engine::id::{Lineage, NodeId, PartitionId};
 use engine::serving::clocks::Clocks;
-use engine::serving::lease::{Heard, Lease};
+use engine::serving::lease::{GrantOutcome, Lease};
 use engine::serving::seed::{Grant, Seed};
 use engine::serving::{Group, Lineages};
 use engine::time::Timestamp;
@@ -23,7 +23,7 @@ use platform::Clock;
 use runtime::config;
 use runtime::observe::codes;
 use runtime::observe::pulse::{Pulse, RoundTrips};
-use runtime::transport::frame::{AsksLease, Begun, GrantsLease, Kind};
+use runtime::transport::frame::{Kind, NewLineage, NodeLeaseGrant, NodeLeaseRequest};
 use runtime::transport::links::{Lane, Links};
 use tokio::sync::Notify;
 
@@ -71,7 +71,7 @@ struct Inner {
     kept: LineageStore,
     wanted: LineageStore,
     /// The seed nodes that have confirmed each new lineage.
-    said_over: BTreeMap<(Group, Lineage), BTreeSet<NodeId>>,
+    confirmed_by: BTreeMap<(Group, Lineage), BTreeSet<NodeId>>,
 }
 
 impl Inner {
@@ -93,7 +93,7 @@ impl Leasing {
             if links.are_some() { Serving::not_yet(Arc::clone(&clock)) } else { Serving::default() };
         let lengths = (settings.lease, kept.longest);
         let seed = Seed::new(lengths, kept.lineages.clone(), now(&*clock));
-        let inside = Mutex::new(Inner {
+        let inner = Mutex::new(Inner {
             lease: Lease::default(),
             seed,
             clocks: Clocks::default(),
@@ -101,7 +101,7 @@ impl Leasing {
             over: kept.lineages.clone(),
             wanted: LineageStore { longest: settings.lease.max(kept.longest), ..kept.clone() },
             kept,
-            said_over: BTreeMap::new(),
+            confirmed_by: BTreeMap::new(),
         });
         let agreed = AgreedTime::default();
         Self {
@@ -111,7 +111,7 @@ impl Leasing {
             me,
             links,
             clock,
-            inside,
+            inside: inner,
             moved: Notify::new(),
             opening: Mutex::default(),
             pulse: Pulse::default(),
@@ -123,7 +123,7 @@ impl Leasing {
         Arc::new(AgreedClock { own: Arc::clone(&self.clock), agreed: self.agreed.clone() })
     }
 
-    /// Held while a replica opens, from its lineage check ([`Self::goes_on`]) until it is registered.
+    /// Held while a replica opens, from its lineage check ([`Self::is_lineage_valid`]) until it is registered.
     pub(crate) fn lock_opening(&self) -> MutexGuard<'_, ()> {
         self.opening.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -140,10 +140,10 @@ impl Leasing {
         for fence in fences.iter() {
             self.enforce(fence);
         }
-        let mut inside = self.lock();
-        inside.lease.learn(&fences);
-        if *inside.lease.seeds() != seeds {
-            inside.lease.know(seeds);
+        let mut inner = self.lock();
+        inner.lease.learn(&fences);
+        if *inner.lease.seeds() != seeds {
+            inner.lease.know(seeds);
             self.moved.notify_one();
         }
     }
@@ -158,40 +158,40 @@ impl Leasing {
     /// Requests a lease from every seed node, possibly including this one.
     fn ask(&self) {
         let (seeds, mark) = {
-            let inside = self.lock();
-            (inside.lease.seeds().clone(), inside.lease.mark())
+            let inner = self.lock();
+            (inner.lease.seeds().clone(), inner.lease.mark())
         };
-        let asks = AsksLease { asked: micros(now(&*self.clock)), mark };
+        let request = NodeLeaseRequest { asked: micros(now(&*self.clock)), mark };
         for seed in seeds {
             if seed == self.me {
                 let grant = self.lock().grant(mark);
-                grant.inspect(|grant| self.granted(seed, asks.asked, grant));
+                grant.inspect(|grant| self.granted(seed, request.asked, grant));
             } else {
                 // The next renewal retries a lost request.
-                let _sent = self.links.send(seed, Lane::Urgent, Kind::AsksLease(asks));
+                let _sent = self.links.send(seed, Lane::Urgent, Kind::NodeLeaseRequest(request));
             }
         }
     }
 
     /// Handles a lease request. A node that does not yet know that it is a seed node ignores it.
-    pub(super) fn asked(&self, from: NodeId, asks: AsksLease) {
-        let inside = self.lock();
-        if inside.lease.seeds().contains(&self.me)
-            && let Some(Grant { length, lineages }) = inside.grant(asks.mark)
+    pub(super) fn asked(&self, from: NodeId, request: NodeLeaseRequest) {
+        let inner = self.lock();
+        if inner.lease.seeds().contains(&self.me)
+            && let Some(Grant { length, lineages }) = inner.grant(request.mark)
         {
-            let lineages = lineages.iter().map(Begun::from).collect();
+            let lineages = lineages.iter().map(NewLineage::from).collect();
             let (length, wall) = (micros(length), micros(self.clock.wall()));
-            let grants = GrantsLease { asked: asks.asked, length, lineages, wall };
-            let _sent = self.links.send(from, Lane::Urgent, Kind::GrantsLease(grants));
+            let grants = NodeLeaseGrant { asked: request.asked, length, lineages, wall };
+            let _sent = self.links.send(from, Lane::Urgent, Kind::NodeLeaseGrant(grants));
         }
     }
 
     /// Handles a grant.
-    pub(super) fn heard(&self, from: NodeId, grants: GrantsLease) {
-        let (asked, now) = (Duration::from_micros(grants.asked), self.clock.monotonic());
-        self.lock().round_trips.answered(from, now.saturating_sub(asked));
+    pub(super) fn on_grant(&self, from: NodeId, grants: NodeLeaseGrant) {
+        let (sent_at, now) = (Duration::from_micros(grants.asked), self.clock.monotonic());
+        self.lock().round_trips.answered(from, now.saturating_sub(sent_at));
         if grants.wall > 0 {
-            self.heard_time(from, (asked, now), Duration::from_micros(grants.wall));
+            self.record_seed_time(from, (sent_at, now), Duration::from_micros(grants.wall));
         }
         let lineages = grants.lineages.into_iter().map(Into::into).collect();
         let grant = Grant { length: Duration::from_micros(grants.length), lineages };
@@ -199,20 +199,20 @@ impl Leasing {
     }
 
     /// Re-evaluates whether this node's links are slow.
-    pub(super) fn look_at_links(&self) -> bool {
+    pub(super) fn check_links(&self) -> bool {
         let Inner { round_trips, lease, .. } = &mut *self.lock();
-        round_trips.look(lease.seeds())
+        round_trips.sample(lease.seeds())
     }
 
     /// Records a seed node's wall-clock time.
-    fn heard_time(&self, seed: NodeId, times: (Duration, Duration), wall: Duration) {
+    fn record_seed_time(&self, seed: NodeId, times: (Duration, Duration), wall: Duration) {
         let was_wrong = self.agreed.error(&*self.clock).is_some();
         let now = self.clock.monotonic();
         let own = self.clock.wall().saturating_sub(now);
         let began = {
-            let mut inside = self.lock();
-            inside.clocks.heard(seed, times, wall);
-            inside.clocks.began((self.me, own), inside.lease.seeds(), now)
+            let mut inner = self.lock();
+            inner.clocks.record_sample(seed, times, wall);
+            inner.clocks.began((self.me, own), inner.lease.seeds(), now)
         };
         self.agreed.set(began);
         if let Some((by, ahead)) = self.agreed.error(&*self.clock).filter(|_| !was_wrong) {
@@ -221,28 +221,28 @@ impl Leasing {
         }
     }
 
-    fn granted(&self, seed: NodeId, asked: u64, grant: &Grant) {
+    fn granted(&self, seed: NodeId, sent_at: u64, grant: &Grant) {
         let served = self.serving.lasts();
-        let times = (Duration::from_micros(asked), now(&*self.clock));
-        let heard = self.lock().lease.granted(seed, times, grant, self.settings.margin);
-        let is_news = match heard {
-            Heard::Until(until) => {
+        let times = (Duration::from_micros(sent_at), now(&*self.clock));
+        let outcome = self.lock().lease.granted(seed, times, grant, self.settings.margin);
+        let has_changed = match outcome {
+            GrantOutcome::Until(until) => {
                 self.serving.extend(until);
                 served != self.serving.lasts()
             }
-            Heard::News(news) => {
-                let mut inside = self.lock();
-                news.iter().for_each(|(group, lineage)| inside.over.raise(group, lineage));
+            GrantOutcome::LineagesEnded(newer) => {
+                let mut inner = self.lock();
+                newer.iter().for_each(|(group, lineage)| inner.over.raise(group, lineage));
                 true
             }
         };
-        if is_news {
+        if has_changed {
             self.moved.notify_one();
         }
     }
 
     /// Whether a lineage is still valid. The renewal task closes open replicas of ended lineages.
-    pub fn goes_on(&self, group: Group, lineage: Lineage) -> bool {
+    pub fn is_lineage_valid(&self, group: Group, lineage: Lineage) -> bool {
         self.lock().over.count(group, lineage)
     }
 
@@ -258,15 +258,15 @@ impl Leasing {
     /// Enforces a committed fence. Returns whether it is on disk and every grant made without it has expired. Former
     /// seed nodes confirm too, because a lost node may still ask them.
     pub(super) fn enforce(&self, (group, lineage): (Group, Lineage)) -> bool {
-        let mut inside = self.lock();
+        let mut inner = self.lock();
         let now = now(&*self.clock);
-        if !inside.wanted.lineages.knows(group, lineage) {
-            inside.wanted.lineages.raise(group, lineage);
-            inside.over.raise(group, lineage);
-            inside.seed.raise(group, lineage, now);
+        if !inner.wanted.lineages.knows(group, lineage) {
+            inner.wanted.lineages.raise(group, lineage);
+            inner.over.raise(group, lineage);
+            inner.seed.raise(group, lineage, now);
             self.moved.notify_one();
         }
-        inside.kept.lineages.knows(group, lineage) && inside.seed.is_over(group, lineage, now)
+        inner.kept.lineages.knows(group, lineage) && inner.seed.is_over(group, lineage, now)
     }
 
     /// The state to persist, if it differs from that on disk. Only seed nodes need to store the lease length.
@@ -282,12 +282,12 @@ impl Leasing {
     }
 
     /// Records a seed node's confirmation of a new lineage.
-    pub(super) fn began(&self, seed: NodeId, begun: Begun) {
-        self.lock().said_over.entry(begun.into()).or_default().insert(seed);
+    pub(super) fn began(&self, seed: NodeId, begun: NewLineage) {
+        self.lock().confirmed_by.entry(begun.into()).or_default().insert(seed);
     }
 
     pub(super) fn has_confirmed(&self, seed: NodeId, fence: (Group, Lineage)) -> bool {
-        self.lock().said_over.get(&fence).is_some_and(|seeds| seeds.contains(&seed))
+        self.lock().confirmed_by.get(&fence).is_some_and(|seeds| seeds.contains(&seed))
     }
 }
 
@@ -324,23 +324,23 @@ impl Node {
     /// The names of the seed nodes without a current grant to this node, and the total number of seed nodes.
     pub fn seeds_missing(&self) -> (Vec<String>, usize) {
         let (leasing, layout) = (&self.peer_handler.leasing, self.catalog.cached());
-        let inside = leasing.lock();
+        let inner = leasing.lock();
         let name = |id: NodeId| layout.node(id).map_or_else(|| id.to_string(), |node| node.name.clone());
-        (inside.lease.missing(now(&*leasing.clock)).map(name).collect(), inside.lease.seeds().len())
+        (inner.lease.missing(now(&*leasing.clock)).map(name).collect(), inner.lease.seeds().len())
     }
 
     /// Renews the node lease, and notifies the local replicas when it is gained or lost. Never returns.
-    pub(crate) async fn keep_lease(&self) {
+    pub(crate) async fn run_lease_renewal(&self) {
         let leasing = &self.peer_handler.leasing;
         let mut served = false;
         loop {
-            leasing.pulse.step(|| self.keep_histories());
-            self.give_up_histories().await;
+            leasing.pulse.step(|| self.persist_lineages());
+            self.close_ended_lineages().await;
             leasing.ask();
             let serves = self.serves();
             if serves != served {
                 served = serves;
-                self.tell_served(serves);
+                self.report_serving(serves);
             }
             // Renew when woken or on timeout.
             drop(tokio::time::timeout(leasing.settings.renew, leasing.moved.notified()).await);
@@ -348,13 +348,13 @@ impl Node {
     }
 
     /// Closes the replicas of ended lineages. A grant that announced the end counts only afterwards.
-    async fn give_up_histories(&self) {
+    async fn close_ended_lineages(&self) {
         let leasing = &self.peer_handler.leasing;
-        let news = {
-            let inside = leasing.lock();
-            inside.lease.lineages().news_in(&inside.over)
+        let newer = {
+            let inner = leasing.lock();
+            inner.lease.lineages().new_in(&inner.over)
         };
-        if news.is_empty() {
+        if newer.is_empty() {
             return;
         }
         // A replica that is opening may have passed its lineage check already. Wait until the registry lists it.
@@ -362,7 +362,7 @@ impl Node {
         for (replica_handle, _) in self.registry.all() {
             let group = (replica_handle.hub, replica_handle.partition);
             // A replica of the new lineage may have replaced it while another was closing.
-            if news.count(group, Lineage(replica_handle.key.lineage))
+            if newer.count(group, Lineage(replica_handle.key.lineage))
                 || self.registry.find(replica_handle.key).is_none()
             {
                 continue;
@@ -371,10 +371,10 @@ impl Node {
             tracing::error!(code, hub, partition, "closing a replica whose lineage has ended");
             self.end_replica(group, Lineage(replica_handle.key.lineage + 1)).await;
         }
-        leasing.lock().lease.adopt(&news);
+        leasing.lock().lease.adopt(&newer);
     }
 
-    fn tell_served(&self, serves: bool) {
+    fn report_serving(&self, serves: bool) {
         let (missing, seeds) = self.seeds_missing();
         if serves {
             tracing::info!(?missing, seeds, "acquired the node lease");

@@ -33,9 +33,9 @@ use crate::Node;
 #[derive(Debug)]
 pub struct PeerHandler {
     pub(crate) registry: ReplicaRegistry,
-    pub copies: Mailbox<SnapshotJob>,
+    pub snapshots: Mailbox<SnapshotJob>,
     /// Snapshots that did not fit on the disk.
-    pub(crate) room: SpaceShortages,
+    pub(crate) shortages: SpaceShortages,
     /// The node lease.
     pub(crate) leasing: Leasing,
     /// The catalog has changed, or may have.
@@ -43,18 +43,18 @@ pub struct PeerHandler {
     /// A lease has changed, or may have.
     pub(crate) leases_moved: Notify,
     /// Connectivity or the set of nodes has changed.
-    pub(super) heard_moved: Notify,
+    pub(super) connectivity_changed: Notify,
     /// Lets the watchdog detect a stalled reconciler task.
     pub(super) following: Pulse,
-    heard: Mutex<Heard>,
+    detector: Mutex<FailureDetector>,
     /// Serialises connectivity reports, so that peers receive the newest last.
-    telling: Mutex<()>,
+    report_lock: Mutex<()>,
     /// The state of the layout cache.
     pub(super) on_disk: Mutex<OnDisk>,
     /// Partitions whose replica here is closed.
     broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
     /// The salvaged state of closed replicas with a corrupt log.
-    pub(crate) suspects: CorruptReplicas,
+    pub(crate) corrupt_replicas: CorruptReplicas,
     /// The replicas of ended lineages that are not quarantined yet.
     pub(super) ended: EndedReplicas,
 }
@@ -76,11 +76,11 @@ pub enum Broken {
 
 /// The failure detector's state.
 #[derive(Debug, Default)]
-struct Heard {
+struct FailureDetector {
     /// Connected nodes, and the peers that each reports.
     connected: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// The incarnation of each.
-    twins: DuplicateNodes,
+    incarnations: DuplicateNodes,
     /// The highest cluster version that each has reported.
     editions: BTreeMap<NodeId, u32>,
     /// Each node's last reported number of queued writes. Kept after it disconnects, because the writes remain.
@@ -97,9 +97,9 @@ struct Heard {
     /// Leader pins. The expiry time is set at the first lookup.
     held: BTreeMap<(HubId, PartitionId), (frame::Hold, Option<Duration>)>,
     /// Whether sessions have changed since the last report to the peers.
-    is_news: bool,
+    has_changed: bool,
     /// The number of queued writes in that report.
-    told_queued: u32,
+    reported_queued: u32,
 }
 
 /// Adds or removes a node, and returns whether the set changed.
@@ -108,28 +108,28 @@ fn note(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_among: bool) -> bool {
 }
 
 impl PeerHandler {
-    pub fn new(registry: ReplicaRegistry, copies: Mailbox<SnapshotJob>, leasing: Leasing) -> Self {
+    pub fn new(registry: ReplicaRegistry, snapshots: Mailbox<SnapshotJob>, leasing: Leasing) -> Self {
         Self {
             registry,
-            copies,
-            room: SpaceShortages::default(),
+            snapshots,
+            shortages: SpaceShortages::default(),
             leasing,
             moved: Arc::default(),
             leases_moved: Notify::default(),
-            heard_moved: Notify::default(),
+            connectivity_changed: Notify::default(),
             following: Pulse::default(),
-            heard: Mutex::default(),
-            telling: Mutex::default(),
+            detector: Mutex::default(),
+            report_lock: Mutex::default(),
             on_disk: Mutex::default(),
             broken: Mutex::default(),
-            suspects: CorruptReplicas::default(),
+            corrupt_replicas: CorruptReplicas::default(),
             ended: EndedReplicas::default(),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Heard> {
+    fn lock(&self) -> MutexGuard<'_, FailureDetector> {
         // Every update leaves the state consistent, so poisoning is harmless.
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.detector.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Keeps the local replica of a partition from opening.
@@ -154,7 +154,7 @@ impl PeerHandler {
     }
 
     /// Allows the partition to have a local replica again.
-    pub(crate) fn mended(&self, place: (HubId, PartitionId)) {
+    pub(crate) fn mark_repaired(&self, place: (HubId, PartitionId)) {
         self.broken.lock().unwrap_or_else(PoisonError::into_inner).remove(&place);
     }
 
@@ -184,9 +184,9 @@ impl PeerHandler {
         self.lock().editions.clone()
     }
 
-    /// Whether a connected node has reported that it does not support `edition`.
-    pub(crate) fn is_older(&self, node: NodeId, edition: u32) -> bool {
-        self.lock().editions.get(&node).is_some_and(|supported| *supported < edition)
+    /// Whether a connected node has reported that it does not support `cluster_version`.
+    pub(crate) fn is_older(&self, node: NodeId, cluster_version: u32) -> bool {
+        self.lock().editions.get(&node).is_some_and(|supported| *supported < cluster_version)
     }
 
     /// The number of queued writes that each other node last reported.
@@ -196,21 +196,21 @@ impl PeerHandler {
 
     /// The connected nodes, and the nodes that announced a shutdown.
     pub fn there(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
-        let heard = self.lock();
-        (heard.connected.keys().copied().collect(), heard.left.clone())
+        let state = self.lock();
+        (state.connected.keys().copied().collect(), state.left.clone())
     }
 
     /// The nodes that neither this node nor any of its peers can reach.
     fn absent(&self, nodes: &[NodeView], me: NodeId, (now, replace_after): (Duration, Duration)) -> Absent {
-        let mut heard = self.lock();
-        let others = heard.connected.iter().flat_map(|(node, hears)| hears.iter().chain([node]));
-        let all = others.copied().chain([me]).filter(|node| !heard.failed.contains(node)).collect();
-        heard.silence.look(nodes, &all, now);
+        let mut state = self.lock();
+        let others = state.connected.iter().flat_map(|(node, reachable)| reachable.iter().chain([node]));
+        let all = others.copied().chain([me]).filter(|node| !state.failed.contains(node)).collect();
+        state.silence.observe(nodes, &all, now);
         Absent {
-            failed: heard.failed.clone(),
-            slow: heard.slow.clone(),
-            slow_links: heard.slow_links.clone(),
-            ..heard.silence.absent(replace_after)
+            failed: state.failed.clone(),
+            slow: state.slow.clone(),
+            slow_links: state.slow_links.clone(),
+            ..state.silence.absent(replace_after)
         }
     }
 
@@ -228,11 +228,11 @@ impl PeerHandler {
 
     /// The leader pins in effect.
     pub(super) fn held(&self, now: Duration) -> BTreeMap<(HubId, PartitionId), NodeId> {
-        let mut heard = self.lock();
-        heard.held.retain(|_, (hold, until)| {
+        let mut state = self.lock();
+        state.held.retain(|_, (hold, until)| {
             now < *until.get_or_insert(now + Duration::from_secs(hold.seconds.into()))
         });
-        heard.held.iter().map(|(group, (hold, _))| (*group, NodeId(hold.node))).collect()
+        state.held.iter().map(|(group, (hold, _))| (*group, NodeId(hold.node))).collect()
     }
 
     /// The catalog has changed, or may have.
@@ -251,54 +251,55 @@ impl Node {
 
     /// Records failures as they happen. Otherwise, while the catalog is down, a failure timeout would start only when
     /// an operator asks for the status.
-    pub(crate) async fn keep_listening(&self) {
+    pub(crate) async fn run_failure_detector(&self) {
         loop {
-            let moved = self.peer_handler.heard_moved.notified();
-            if self.peer_handler.lock().twins.is_in_doubt() {
+            let moved = self.peer_handler.connectivity_changed.notified();
+            if self.peer_handler.lock().incarnations.has_pending_conflict() {
                 // Check again when woken or on timeout.
                 drop(tokio::time::timeout(self.config.peers.silence_max, moved).await);
             } else {
                 moved.await;
             }
-            self.tell_heard();
-            self.refuse_twins();
+            self.report_connectivity();
+            self.reject_duplicates();
             let known = self.catalog.cached();
             self.absent(&known.nodes);
         }
     }
 
-    fn refuse_twins(&self) {
+    fn reject_duplicates(&self) {
         let (me, now) = (self.gateway().me(), self.platform.clock.monotonic());
-        let twins = self.peer_handler.lock().twins.look(me, now, 2 * self.config.peers.silence_max);
-        let Some(twins) = twins else { return };
-        for peer in &twins {
+        let duplicates =
+            self.peer_handler.lock().incarnations.observe(me, now, 2 * self.config.peers.silence_max);
+        let Some(duplicates) = duplicates else { return };
+        for peer in &duplicates {
             let (code, node) = (codes::PEER_TWICE.id, peer.node.0);
             tracing::error!(code, node, "rejecting a peer: another process uses the same node identity");
         }
-        self.gateway().links().refuse(twins);
+        self.gateway().links().refuse(duplicates);
     }
 
     /// Reports this node's sessions, queued writes and faults to its peers, if they have changed.
-    pub(super) fn tell_heard(&self) {
-        let _in_order = self.peer_handler.telling.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn report_connectivity(&self) {
+        let _in_order = self.peer_handler.report_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let (queued, log) = (self.queued.waiting(), &self.metrics.log);
         let has_failed = self.is_one_of_several() && (log.poisoned.get() != 0 || log.stalled.get() != 0);
         let (me, is_slow) = (self.gateway().me(), log.disk_slow.get() != 0);
         let has_slow_links = self.metrics.partitions.links_slow.get() != 0;
         let connected = {
-            let mut heard = self.peer_handler.lock();
-            heard.is_news |= note(&mut heard.failed, me, has_failed);
-            heard.is_news |= note(&mut heard.slow, me, is_slow);
-            heard.is_news |= note(&mut heard.slow_links, me, has_slow_links);
-            let is_more = std::mem::replace(&mut heard.told_queued, queued) != queued;
-            if !std::mem::take(&mut heard.is_news) && !is_more {
+            let mut state = self.peer_handler.lock();
+            state.has_changed |= note(&mut state.failed, me, has_failed);
+            state.has_changed |= note(&mut state.slow, me, is_slow);
+            state.has_changed |= note(&mut state.slow_links, me, has_slow_links);
+            let is_more = std::mem::replace(&mut state.reported_queued, queued) != queued;
+            if !std::mem::take(&mut state.has_changed) && !is_more {
                 return;
             }
-            heard.twins.own.clone()
+            state.incarnations.own.clone()
         };
         let (nodes, incarnations) =
             connected.iter().map(|(node, incarnation)| (node.0, *incarnation)).unzip();
-        let hears = frame::Hears {
+        let report = frame::PeerStatus {
             nodes,
             edition: EDITION,
             queued,
@@ -308,7 +309,7 @@ impl Node {
             has_slow_links,
         };
         for node in connected.into_keys() {
-            self.gateway().send(node, Kind::Hears(hears.clone()));
+            self.gateway().send(node, Kind::PeerStatus(report.clone()));
         }
     }
 }
@@ -316,77 +317,80 @@ impl Node {
 impl FrameHandler for PeerHandler {
     fn connected(&self, peer: Peer) {
         {
-            let mut heard = self.lock();
-            heard.connected.insert(peer.node, BTreeSet::new());
-            heard.twins.own.insert(peer.node, peer.incarnation);
-            heard.left.remove(&peer.node);
-            heard.failed.remove(&peer.node);
-            heard.silence.ends(peer.node);
-            heard.is_news = true;
+            let mut state = self.lock();
+            state.connected.insert(peer.node, BTreeSet::new());
+            state.incarnations.own.insert(peer.node, peer.incarnation);
+            state.left.remove(&peer.node);
+            state.failed.remove(&peer.node);
+            state.silence.ends(peer.node);
+            state.has_changed = true;
         }
         self.registry.all().iter().for_each(|(replica_handle, _)| replica_handle.meet(peer.node));
-        self.registry.stir(peer.node);
+        self.registry.wake_groups(peer.node);
         self.leasing.connected(peer.node);
-        self.heard_moved.notify_one();
+        self.connectivity_changed.notify_one();
         self.catalog_moved();
     }
 
-    fn heard(&self, from: NodeId, frame: Frame) {
-        let Some(rest) = self.registry.heard(from, frame, &self.copies) else { return };
+    fn on_frame(&self, from: NodeId, frame: Frame) {
+        let Some(rest) = self.registry.on_frame(from, frame, &self.snapshots) else { return };
         match rest.kind {
             Some(Kind::CatalogMoved(_)) => self.catalog_moved(),
-            Some(Kind::Raft(message)) => self.suspects.heard(&message),
+            Some(Kind::Raft(message)) => self.corrupt_replicas.on_message(&message),
             Some(Kind::Hold(hold)) => self.hold(hold),
-            Some(Kind::AsksLease(asks)) => self.leasing.asked(from, asks),
-            Some(Kind::GrantsLease(grants)) => self.leasing.heard(from, grants),
+            Some(Kind::NodeLeaseRequest(request)) => self.leasing.asked(from, request),
+            Some(Kind::NodeLeaseGrant(grants)) => self.leasing.on_grant(from, grants),
             Some(Kind::Begins(begun)) => self.leasing.begins(from, begun),
             Some(Kind::Began(begun)) => self.leasing.began(from, begun),
             Some(Kind::Leaving(_)) => {
                 self.lock().left.insert(from);
                 self.leases_moved.notify_one();
             }
-            Some(Kind::Hears(said)) => {
-                let frame::Hears { nodes, edition, queued, incarnations, .. } = said;
-                let mut heard = self.lock();
-                heard.twins.said.insert(from, nodes.iter().copied().map(NodeId).zip(incarnations).collect());
-                heard.queued.insert(from, queued);
-                heard.editions.insert(from, edition);
-                let hears: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
-                let is_news = note(&mut heard.failed, from, said.has_failed);
-                note(&mut heard.slow, from, said.is_slow);
-                note(&mut heard.slow_links, from, said.has_slow_links);
-                for node in &hears {
-                    if !heard.failed.contains(node) {
-                        heard.silence.ends(*node);
+            Some(Kind::PeerStatus(reported)) => {
+                let frame::PeerStatus { nodes, edition, queued, incarnations, .. } = reported;
+                let mut state = self.lock();
+                state
+                    .incarnations
+                    .reported
+                    .insert(from, nodes.iter().copied().map(NodeId).zip(incarnations).collect());
+                state.queued.insert(from, queued);
+                state.editions.insert(from, edition);
+                let reachable: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
+                let has_changed = note(&mut state.failed, from, reported.has_failed);
+                note(&mut state.slow, from, reported.is_slow);
+                note(&mut state.slow_links, from, reported.has_slow_links);
+                for node in &reachable {
+                    if !state.failed.contains(node) {
+                        state.silence.ends(*node);
                     }
                 }
-                if let Some(known) = heard.connected.get_mut(&from) {
-                    *known = hears;
+                if let Some(known) = state.connected.get_mut(&from) {
+                    *known = reachable;
                 }
-                drop(heard);
-                if is_news {
+                drop(state);
+                if has_changed {
                     // The groups it led may be idle, and its runner cannot notify them.
-                    self.registry.stir(from);
+                    self.registry.wake_groups(from);
                 }
-                self.heard_moved.notify_one();
+                self.connectivity_changed.notify_one();
             }
             _ => {}
         }
     }
 
     fn lost(&self, peer: Peer) {
-        let mut heard = self.lock();
-        heard.connected.remove(&peer.node);
-        heard.twins.own.remove(&peer.node);
-        heard.twins.said.remove(&peer.node);
-        heard.editions.remove(&peer.node);
+        let mut state = self.lock();
+        state.connected.remove(&peer.node);
+        state.incarnations.own.remove(&peer.node);
+        state.incarnations.reported.remove(&peer.node);
+        state.editions.remove(&peer.node);
         // It may restart and connect only to other nodes.
-        heard.failed.remove(&peer.node);
-        heard.slow.remove(&peer.node);
-        heard.slow_links.remove(&peer.node);
-        heard.is_news = true;
-        drop(heard);
-        self.heard_moved.notify_one();
-        self.registry.stir(peer.node);
+        state.failed.remove(&peer.node);
+        state.slow.remove(&peer.node);
+        state.slow_links.remove(&peer.node);
+        state.has_changed = true;
+        drop(state);
+        self.connectivity_changed.notify_one();
+        self.registry.wake_groups(peer.node);
     }
 }

@@ -65,10 +65,10 @@ impl Node {
             return;
         }
         // Also after a conditional raise, which a node skips if it was downgraded at that very moment.
-        let edition = raise.to;
+        let cluster_version = raise.to;
         if matches!(self.catalog.propose(Command::RaiseEdition(raise)).await, Ok(Reply::Noted)) {
-            tracing::info!(edition, "raised the cluster version: all nodes support it");
-            self.gateway().agreed().hear(edition);
+            tracing::info!(edition = cluster_version, "raised the cluster version: all nodes support it");
+            self.gateway().agreed().raise_to(cluster_version);
             self.catalog.announce_change();
         }
     }

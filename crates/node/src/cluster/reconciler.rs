@@ -50,7 +50,7 @@ async fn reconcile(node: Arc<Node>, about: Option<RegisterNode>) {
         }
     };
     // One task, because these open the same replicas or wait for the same cache file.
-    tokio::join!(biased; Box::pin(rounds), node.report_seed_sets(), node.keep_suspects(), Box::pin(fallback));
+    tokio::join!(biased; Box::pin(rounds), node.report_seed_sets(), node.resync_corrupt_replicas(), Box::pin(fallback));
 }
 
 /// Executes the reconciler's actions.
@@ -70,7 +70,7 @@ impl<'a> Driver<'a> {
 
     /// Reads the catalog once and acts on it.
     pub(super) async fn round(&mut self) -> Result<(), HubError> {
-        self.hubs_guard = Some(self.node.looking_at_hubs.read().await);
+        self.hubs_guard = Some(self.node.hub_sync.read().await);
         let result = self.drive(Event::Start(self.node.catalog().last_accepted_layout())).await;
         self.hubs_guard = None;
         result
@@ -103,7 +103,7 @@ impl<'a> Driver<'a> {
             }
             Action::Configure(layout) => {
                 node.peer_handler.leasing.know(&layout);
-                node.gateway().agreed().hear(layout.cluster_settings.edition());
+                node.gateway().agreed().raise_to(layout.cluster_settings.edition());
                 Box::pin(node.quarantine_old_lineages(&layout)).await;
             }
             Action::Register(about) => {
@@ -189,7 +189,7 @@ impl Node {
             // Otherwise the catalog has responded meanwhile, and its layout is newer than the cache.
             self.ready.send_replace(true);
             self.catalog.publish(layout, read);
-            self.peer_handler.heard_moved.notify_one();
+            self.peer_handler.connectivity_changed.notify_one();
         }
     }
 }

@@ -38,7 +38,7 @@ impl Node {
         let mut halted = registry.iter().filter(|replica_handle| replica_handle.has_halted()).count();
         groups.extend(self.recovered_of(|(of, _)| of == hub));
         for (key, _) in self.peer_handler.unopened().into_iter().filter(|(key, _)| place_of(*key).0 == hub) {
-            self.peer_handler.mended(place_of(key));
+            self.peer_handler.mark_repaired(place_of(key));
             groups.extend(Some(key).filter(|key| !groups.contains(key)));
             halted += usize::from(!self.volatile.is_lost(key));
         }
@@ -77,7 +77,7 @@ impl Node {
         let path = self.tables_path(key);
         if !self.volatile.holds(place.0)
             && let Err(error) =
-                snapshot::put_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
+                snapshot::move_aside(&*self.platform.disk, &path, &path.with_extension("damaged"))
         {
             tracing::warn!(code = error.code(), %error, "cannot move the tables of a corrupt replica");
             return self.peer_handler.broke(place, Broken::Damaged(key));
@@ -85,7 +85,7 @@ impl Node {
         if !self.forget(&[key]) {
             return self.peer_handler.broke(place, Broken::Damaged(key));
         }
-        self.peer_handler.mended(place);
+        self.peer_handler.mark_repaired(place);
         self.metrics.partitions.halted.dec_by(i64::from(!self.volatile.is_lost(key)));
     }
 }

@@ -69,11 +69,11 @@ impl Node {
     pub(super) fn set_members(&self, placement: &PlacementView, reachable: &BTreeSet<NodeId>) {
         let Some((replica, address)) = self.registry.get(placement.hub, placement.partition) else { return };
         placement.replicas.iter().for_each(|placed| replica.learn(placed.replica, placed.node));
-        let wanted = MembersWanted::of(placement, replica.key.replica, &replica.heard(), |node| {
+        let wanted = MembersWanted::of(placement, replica.key.replica, &replica.known_nodes(), |node| {
             reachable.contains(&node)
         });
         if !replica.knows(&wanted) {
-            address.send(Event::Wanted(wanted));
+            address.send(Event::DesiredMembers(wanted));
         }
     }
 

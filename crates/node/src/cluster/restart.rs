@@ -178,7 +178,7 @@ impl Node {
         let log = &self.metrics.log;
         if log.poisoned.get() != 0 || log.stalled.get() != 0 || log.disk_full.get() != 0 {
             Err("its node's disk has failed, has stalled or is full; `outlast status` there has the remedy")
-        } else if replica.is_damaged() || replica.has_rot() || replica.is_forked() {
+        } else if replica.is_damaged() || replica.has_corruption() || replica.is_forked() {
             Err(
                 "its data is corrupt or has diverged, which a restart does not repair; see `outlast health show`",
             )
@@ -206,7 +206,7 @@ impl Node {
     }
 
     fn reopen(&self, ClosedReplica { key, spec, hub }: &ClosedReplica) {
-        self.peer_handler.mended(place_of(*key));
+        self.peer_handler.mark_repaired(place_of(*key));
         self.open_replica(place_of(*key), spec, Some(hub));
         // The replica needs to learn its members and its hub's owner again.
         self.peer_handler.catalog_moved();

@@ -84,7 +84,7 @@ impl Scrubber {
             Found::Unread(error) => {
                 tracing::warn!(code = error.code(), hub, partition, %error, "scrub postponed to the next pass");
             }
-            Found::Rot(error) => {
+            Found::Corruption(error) => {
                 let code = codes::ROWS_ROTTED.id;
                 tracing::warn!(code, hub, partition, %error, "background scrub found corrupt rows");
                 replica_handle.scrubbed(true);
@@ -96,9 +96,9 @@ impl Scrubber {
 
     /// Updates the gauge of corrupt replicas. Call it periodically: replicas are removed without notice.
     pub(crate) fn count(&self) {
-        let rotted =
-            self.registry.all().iter().filter(|(replica_handle, _)| replica_handle.has_rot()).count();
-        self.metrics.rotted.set(i64::try_from(rotted).unwrap_or(i64::MAX));
+        let corrupted =
+            self.registry.all().iter().filter(|(replica_handle, _)| replica_handle.has_corruption()).count();
+        self.metrics.corrupted.set(i64::try_from(corrupted).unwrap_or(i64::MAX));
     }
 }
 
@@ -110,7 +110,7 @@ pub enum Found {
     /// No corruption, and no rows left.
     Whole,
     /// The tables are corrupt.
-    Rot(storage::Error),
+    Corruption(storage::Error),
     /// The tables cannot be read now, but may be intact.
     Unread(storage::Error),
 }
@@ -121,7 +121,7 @@ pub fn scrub(tables: &Tables, from: Vec<u8>) -> Found {
         Ok(next) => next.map_or(Found::Whole, Found::More),
         // Reopening an idle file writes to it.
         Err(storage::Error::Full { .. }) => Found::More(from),
-        Err(error) if error.is_damage() => Found::Rot(error),
+        Err(error) if error.is_damage() => Found::Corruption(error),
         Err(error) => Found::Unread(error),
     }
 }
@@ -172,11 +172,11 @@ mod tests {
 
     #[test]
     fn bad_sector_counts_as_corruption_but_an_unreadable_disk_does_not() {
-        for (first_bad, has_rot) in [(1, true), (0, false)] {
+        for (first_bad, is_corrupt) in [(1, true), (0, false)] {
             let registry = ReplicaRegistry::default();
             let (replica_handle, _tables) = register_replica(&registry, 0, first_bad..u64::MAX);
             first_step(&registry, Duration::ZERO);
-            assert_eq!(replica_handle.has_rot(), has_rot, "from byte {first_bad} on");
+            assert_eq!(replica_handle.has_corruption(), is_corrupt, "from byte {first_bad} on");
         }
     }
 
@@ -186,6 +186,6 @@ mod tests {
         let both = [0, 1].map(|partition| register_replica(&registry, partition, 1..u64::MAX));
         first_step(&registry, Duration::ZERO);
         first_step(&registry, Duration::from_micros(1));
-        assert!(both.iter().all(|(replica_handle, _)| replica_handle.has_rot()));
+        assert!(both.iter().all(|(replica_handle, _)| replica_handle.has_corruption()));
     }
 }

@@ -97,7 +97,7 @@ impl Node {
         if stored.iter().any(|other| other.lineage != key.lineage) {
             return Err(Halt::Storage("this node still stores another lineage of the partition".to_owned()));
         }
-        if is_sealed || !self.peer_handler.leasing.goes_on(group, lineage) {
+        if is_sealed || !self.peer_handler.leasing.is_lineage_valid(group, lineage) {
             ended.insert(key);
         }
         match ended.key_of(group) {
@@ -131,7 +131,7 @@ impl Node {
             address.send(Event::Stalled(true));
             self.release_replica(group).await;
             halted.dec_by(replica.has_halted().into());
-            let condition = match (replica.is_damaged() || replica.has_rot(), replica.has_halted()) {
+            let condition = match (replica.is_damaged() || replica.has_corruption(), replica.has_halted()) {
                 (true, _) => Condition::RowsDamaged,
                 // Its next entry may be what halted it.
                 (false, true) => Condition::LogDamaged,
@@ -141,9 +141,9 @@ impl Node {
         } else if let Some(is_lost) = self.peer_handler.paused(group) {
             let condition = if is_lost { Condition::Unusable } else { Condition::Intact };
             ended.lock().insert(group, Ended { key, tables: None, condition });
-            self.peer_handler.mended(group);
+            self.peer_handler.mark_repaired(group);
         } else if self.peer_handler.unopened().iter().any(|(unopened, _)| *unopened == key) {
-            self.peer_handler.mended(group);
+            self.peer_handler.mark_repaired(group);
             halted.dec_by(i64::from(!self.volatile.is_lost(key)));
         }
         Some(key)
@@ -241,7 +241,7 @@ impl Node {
         if !block_in_place(|| self.forget(&[key])) {
             return Err(io::Error::other("its pending snapshot cannot be deleted"));
         }
-        self.peer_handler.suspects.take(key);
+        self.peer_handler.corrupt_replicas.take(key);
         self.peer_handler.ended.lock().remove(&group);
         Ok(())
     }

@@ -18,7 +18,7 @@ impl Node {
     /// site's hubs fail over immediately even under a new catalog leader.
     pub async fn hand_over(&self) {
         let connected = self.peer_handler.connected();
-        self.say_leaving(&connected);
+        self.announce_leaving(&connected);
         let mut leaving = Vec::new();
         for (replica_handle, address) in self.registry.all() {
             let route = self.gateway().route((replica_handle.hub, replica_handle.partition));
@@ -36,10 +36,10 @@ impl Node {
         if tokio::time::timeout(HAND_OVER_MAX, left).await.is_err() {
             tracing::info!("could not transfer the leadership of every partition in time");
         }
-        self.say_leaving(&connected);
+        self.announce_leaving(&connected);
     }
 
-    fn say_leaving(&self, to: &BTreeSet<NodeId>) {
+    fn announce_leaving(&self, to: &BTreeSet<NodeId>) {
         for node in to {
             // A node that misses this detects the failure by timeout.
             let _sent = self.gateway().links().send(*node, Lane::Urgent, Kind::Leaving(Leaving {}));

@@ -10,7 +10,7 @@ use partition::address::Address;
 use partition::messages::Event;
 use prometheus_client::metrics::gauge::Gauge;
 use runtime::observe::codes;
-use runtime::observe::pulse::LOOKS;
+use runtime::observe::pulse::STALL_POLLS;
 use runtime::tasks::Supervisor;
 use tokio::time::MissedTickBehavior;
 
@@ -30,43 +30,43 @@ async fn run(node: Arc<Node>) {
     ]
     .into_iter();
     let mut watched: Vec<_> = pulses.chain(runners).map(|(who, pulse)| (who, pulse.watched())).collect();
-    let mut looks = tokio::time::interval(node.config.storage.stall_after / LOOKS);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(node.config.storage.stall_after / STALL_POLLS);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
-        let stalled = watched.iter_mut().filter_map(|(who, pulse)| pulse.look().then_some(*who));
-        node.tell_stalled(&stalled.collect::<Vec<_>>());
+        ticker.tick().await;
+        let stalled = watched.iter_mut().filter_map(|(who, pulse)| pulse.sample().then_some(*who));
+        node.report_stalled(&stalled.collect::<Vec<_>>());
         if node.tables_lag() {
             node.log.limp().shows();
         }
-        node.tell_slow(&codes::SYNC_SLOW, &node.metrics.log.disk_slow, node.log.limp().look());
-        node.tell_slow(
+        node.report_slow(&codes::SYNC_SLOW, &node.metrics.log.disk_slow, node.log.limp().sample());
+        node.report_slow(
             &codes::LINKS_SLOW,
             &node.metrics.partitions.links_slow,
-            node.peer_handler.leasing.look_at_links(),
+            node.peer_handler.leasing.check_links(),
         );
     }
 }
 
 impl Node {
-    fn tell_slow(&self, what: &codes::Code, shown: &Gauge, is_slow: bool) {
+    fn report_slow(&self, what: &codes::Code, shown: &Gauge, is_slow: bool) {
         let was_slow = shown.set(is_slow.into()) != 0;
         match (was_slow, is_slow) {
             (false, true) => tracing::warn!(code = what.id, "{} (repeatedly)", what.title),
             (true, false) => tracing::info!(over = what.id, "node is no longer slow"),
             (false, false) | (true, true) => return,
         }
-        self.tell_heard();
+        self.report_connectivity();
     }
 
-    fn tell_stalled(&self, who: &[&str]) {
+    fn report_stalled(&self, who: &[&str]) {
         let is_stalled = !who.is_empty();
         let was_stalled = self.metrics.log.stalled.set(is_stalled.into()) != 0;
         if is_stalled || was_stalled {
             // Repeat a stall at every check, for newly opened replicas. Its end is sent once.
             let send = if is_stalled { Address::send_unless_flooded } else { Address::send };
             self.registry.all().iter().for_each(|(_, address)| send(address, Event::Stalled(is_stalled)));
-            self.tell_heard();
+            self.report_connectivity();
         }
         // Log last, because the log may be on the same disk.
         match (was_stalled, is_stalled) {

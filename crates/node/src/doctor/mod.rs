@@ -47,7 +47,7 @@ pub fn examine(data: &Path) -> Vec<Finding> {
 /// Verifies a data directory on `disk`.
 pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
     let (log, dir) = (data.join("log"), data.join("tables"));
-    let glass: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(disk)));
+    let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(disk)));
     if let Err(error) = crate::check_log_is_there(&**disk, data) {
         return vec![finding_of(&error, &log)];
     }
@@ -56,25 +56,25 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
         let code = Some(&codes::DATA_DIR_UNUSABLE);
         return vec![Finding { place: data.display().to_string(), detail, code }];
     }
-    let (mut findings, left) = match open_log(Arc::clone(&glass), &log) {
+    let (mut findings, left) = match open_log(Arc::clone(&overlay), &log) {
         Ok((_, recovered)) => {
             let mut findings = findings_of(&recovered, &log);
             // Only cluster members have peers to recover from. A standalone node must trust its own log.
-            if matches!(Files::new(Arc::clone(&glass), data).read(), Ok(Some(_))) {
+            if matches!(Files::new(Arc::clone(&overlay), data).read(), Ok(Some(_))) {
                 findings.extend(recovery::findings(&recovered));
             }
-            (findings, tables::Left::of(&recovered, &dir))
+            (findings, tables::RetainedRanges::of(&recovered, &dir))
         }
-        Err(error) => (vec![finding_of(&error, &log)], tables::Left::unknown()),
+        Err(error) => (vec![finding_of(&error, &log)], tables::RetainedRanges::unknown()),
     };
-    findings.extend(tables::examine(&glass, &dir, left));
-    findings.extend(tables::examine_alone(&glass, &data.join(crate::queued::FILE)));
-    findings.extend(lineages::read(&*glass, data).err().map(|error| Finding {
+    findings.extend(tables::examine(&overlay, &dir, left));
+    findings.extend(tables::examine_alone(&overlay, &data.join(crate::queued::FILE)));
+    findings.extend(lineages::read(&*overlay, data).err().map(|error| Finding {
         place: lineages::path(data).display().to_string(),
         detail: error.to_string(),
         code: Some(crate::code_of_system(&error)),
     }));
-    findings.extend(of_identity(glass, data));
+    findings.extend(of_identity(overlay, data));
     findings
 }
 
@@ -258,8 +258,8 @@ mod tests {
     fn later_cluster_version_is_reported_as_at_startup() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let data = data(&disk);
-        for (edition, code) in [(EDITION, None), (EDITION + 1, Some(&codes::FORMAT_UNKNOWN))] {
-            storage::log::note_edition(&*disk, &data.join("log"), edition).expect("room");
+        for (cluster_version, code) in [(EDITION, None), (EDITION + 1, Some(&codes::FORMAT_UNKNOWN))] {
+            storage::log::note_edition(&*disk, &data.join("log"), cluster_version).expect("room");
             assert_eq!(examine_on(&disk, &data)[0].code, code);
         }
     }

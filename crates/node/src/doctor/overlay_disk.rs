@@ -260,16 +260,16 @@ mod tests {
         let path = Path::new("/f");
         let real = disk.open(path, Mode::Create).expect("a new file");
         real.write_at(&[7; 10_000], 0).expect("room");
-        let glass = OverlayDisk::new(Arc::clone(&disk));
-        let file = glass.open(path, Mode::ReadWrite).expect("it is there");
+        let overlay = OverlayDisk::new(Arc::clone(&disk));
+        let file = overlay.open(path, Mode::ReadWrite).expect("it is there");
         file.write_at(&[9; 5_000], 4_000).expect("memory");
         assert_eq!(read(&*file, 3_999, 2), [7, 9]);
         assert_eq!(read(&*file, 8_999, 2), [9, 7]);
         file.set_len(100).expect("memory");
         file.set_len(10_000).expect("memory");
         assert_eq!(read(&*file, 99, 2), [7, 0], "what was cut off does not come back");
-        glass.remove(path).expect("memory");
-        assert!(!glass.exists(path).expect("an answer"));
+        overlay.remove(path).expect("memory");
+        assert!(!overlay.exists(path).expect("an answer"));
         assert_eq!(read(&*real, 0, 10_000), [7; 10_000]);
         assert!(disk.exists(path).expect("an answer"));
     }

@@ -12,7 +12,7 @@ use storage::{Error, Recovered, Roster, Wal};
 
 use super::{Finding, OverlayDisk, open_log};
 
-fn doubted(found: &Recovered) -> Vec<RecoveringReplica> {
+fn recovering_replicas(found: &Recovered) -> Vec<RecoveringReplica> {
     let groups = found.groups.iter().filter(|_| found.roster == Roster::Complete);
     groups.filter_map(|(group, log)| RecoveringReplica::of(*group, log)).collect()
 }
@@ -24,7 +24,7 @@ pub(super) fn findings(found: &Recovered) -> Vec<Finding> {
         detail: format!("recovering: it may have lost acknowledged entries after {}", replica.last().index),
         code: Some(&codes::REPLICA_IN_DOUBT),
     };
-    doubted(found).iter().map(finding).collect()
+    recovering_replicas(found).iter().map(finding).collect()
 }
 
 /// Ends recovery for the replicas in a local data directory, and lists them. Changes nothing if there are
@@ -32,7 +32,7 @@ pub(super) fn findings(found: &Recovered) -> Vec<Finding> {
 pub fn end_doubt(data: &Path) -> Result<Vec<Finding>, Error> {
     let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(platform::real::RealDisk), data.join("log"));
     let (_, seen) = open_log(Arc::new(OverlayDisk::new(Arc::clone(&disk))), &dir)?;
-    if doubted(&seen).is_empty() {
+    if recovering_replicas(&seen).is_empty() {
         return Ok(Vec::new());
     }
     let (log, found) = open_log(disk, &dir)?;
@@ -41,7 +41,7 @@ pub fn end_doubt(data: &Path) -> Result<Vec<Finding>, Error> {
 
 /// Ends recovery atomically for all replicas of a freshly opened WAL, then closes it.
 pub fn end_doubt_in(mut log: Wal, found: &Recovered) -> Result<Vec<Finding>, Error> {
-    let replicas = doubted(found);
+    let replicas = recovering_replicas(found);
     log.append(&replicas.iter().map(RecoveringReplica::end).collect::<Vec<_>>())?;
     if !partition::mutants::active("end-of-doubt-not-durable") {
         log.close()?;

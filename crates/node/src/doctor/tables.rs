@@ -42,13 +42,13 @@ impl Entries {
 
 /// The retained log range for each table file.
 #[derive(Debug)]
-pub(super) struct Left {
+pub(super) struct RetainedRanges {
     files: BTreeMap<PathBuf, Entries>,
     /// The range for files that have no group in the WAL.
     others: Entries,
 }
 
-impl Left {
+impl RetainedRanges {
     /// Derives the ranges for the files in the directory `tables`.
     pub(super) fn of(log: &Recovered, tables: &Path) -> Self {
         let damaged = log.quarantined.keys().map(|group| (*group, Entries::UNKNOWN));
@@ -68,9 +68,9 @@ impl Left {
 }
 
 /// Verifies every table file that exists or is expected in a directory.
-pub(super) fn examine(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> Vec<Finding> {
-    match files(glass, dir, left) {
-        Ok(files) => files.iter().flat_map(|(file, left)| examine_one(glass, file, *left)).collect(),
+pub(super) fn examine(overlay: &Arc<dyn Disk>, dir: &Path, left: RetainedRanges) -> Vec<Finding> {
+    match files(overlay, dir, left) {
+        Ok(files) => files.iter().flat_map(|(file, left)| examine_one(overlay, file, *left)).collect(),
         Err(error) => vec![Finding {
             place: dir.display().to_string(),
             detail: error.to_string(),
@@ -80,12 +80,20 @@ pub(super) fn examine(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> Vec<Find
 }
 
 /// Verifies a table file that has no log, if it exists.
-pub(super) fn examine_alone(glass: &Arc<dyn Disk>, path: &Path) -> Vec<Finding> {
-    if glass.exists(path).unwrap_or(true) { examine_one(glass, path, Entries::UNKNOWN) } else { Vec::new() }
+pub(super) fn examine_alone(overlay: &Arc<dyn Disk>, path: &Path) -> Vec<Finding> {
+    if overlay.exists(path).unwrap_or(true) {
+        examine_one(overlay, path, Entries::UNKNOWN)
+    } else {
+        Vec::new()
+    }
 }
 
-fn files(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> io::Result<BTreeMap<PathBuf, Entries>> {
-    let there = if glass.exists(dir)? { glass.list(dir)? } else { Vec::new() };
+fn files(
+    overlay: &Arc<dyn Disk>,
+    dir: &Path,
+    left: RetainedRanges,
+) -> io::Result<BTreeMap<PathBuf, Entries>> {
+    let there = if overlay.exists(dir)? { overlay.list(dir)? } else { Vec::new() };
     let there = there.into_iter().filter(|file| file.extension().is_some_and(|kind| kind == "redb"));
     let mut files: BTreeMap<PathBuf, Entries> = there.map(|file| (file, left.others)).collect();
     let known = left.files.into_iter();
@@ -95,15 +103,15 @@ fn files(glass: &Arc<dyn Disk>, dir: &Path, left: Left) -> io::Result<BTreeMap<P
     Ok(files)
 }
 
-fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding> {
+fn examine_one(overlay: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding> {
     let place = path.display().to_string();
-    let is_there = glass.exists(path).unwrap_or(true);
+    let exists = overlay.exists(path).unwrap_or(true);
     // Open it as startup does: a snapshot may be about to replace the file.
     let every_page = Options { verify_bytes_max: u64::MAX, ..Options::default() };
-    let opened = snapshot::open(Arc::clone(glass), path, left.after, every_page);
+    let opened = snapshot::open(Arc::clone(overlay), path, left.after, every_page);
     let mut findings = match opened.and_then(|tables| Ok((tables.applied()?.index, tables.scrub()?))) {
         Ok((applied, report)) if report.damage.is_empty() => {
-            let apart = missing(is_there, applied, left);
+            let apart = missing(exists, applied, left);
             let code = apart.is_some().then_some(&codes::TABLES_APART);
             let intact = || format!("{} rows, {} bytes, all intact", report.items, report.bytes);
             vec![Finding { place, detail: apart.unwrap_or_else(intact), code }]
@@ -124,8 +132,8 @@ fn examine_one(glass: &Arc<dyn Disk>, path: &Path, left: Entries) -> Vec<Finding
 }
 
 /// Describes the entries that are in neither the log nor a table file at index `applied`.
-fn missing(is_there: bool, applied: u64, Entries { after, last }: Entries) -> Option<String> {
-    if applied < after && !is_there {
+fn missing(exists: bool, applied: u64, Entries { after, last }: Entries) -> Option<String> {
+    if applied < after && !exists {
         Some(format!("the file is missing, and the log begins after entry {after}"))
     } else if applied < after {
         Some(format!("the file ends at entry {applied}, but the log begins after entry {after}"))
@@ -171,12 +179,12 @@ mod tests {
 
     #[test]
     fn table_file_behind_the_compaction_point_is_reported() {
-        for (applied, said) in
+        for (applied, expected) in
             [(None, "is missing"), (Some(11), "ends at entry 11"), (Some(21), "log ends at")]
         {
             let findings = found(applied);
             assert!(findings.len() == 1 && findings[0].is_damage(), "{findings:?}");
-            assert!(findings[0].detail.contains(said), "{findings:?}");
+            assert!(findings[0].detail.contains(expected), "{findings:?}");
         }
         for applied in [12, 20] {
             let findings = found(Some(applied));

@@ -31,7 +31,7 @@ use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
 /// Events read at once. A read and an acknowledgement each take a round trip between nodes, in which nothing is posted.
 const PAGE: usize = 512;
 /// Acknowledgements are batched, because each costs a log entry.
-const ACKNOWLEDGED_TOGETHER: u64 = 512;
+const ACK_BATCH_SIZE: u64 = 512;
 
 /// State shared by all webhook senders of a node.
 #[derive(Debug)]
@@ -92,26 +92,26 @@ struct Serving {
 impl Serving {
     /// Configures the partition's feed and runs its senders until cancelled.
     async fn serve(self: Arc<Self>, partition: PartitionId) {
-        let standing = self.configured(partition).await;
+        let status = self.configured(partition).await;
         let mut webhook_senders = JoinSet::new();
         for (subscription, receiver) in &self.subscriptions {
-            let upto = standing.subscriptions.iter().find(|known| known.name == subscription.name);
-            let upto = upto.map_or(standing.last, |known| known.upto);
+            let upto = status.subscriptions.iter().find(|known| known.name == subscription.name);
+            let upto = upto.map_or(status.last, |known| known.upto);
             let run = Run {
                 shared: Arc::clone(&self.shared),
                 hub: Arc::clone(&self.hub),
                 partition,
-                lineage: standing.lineage,
+                lineage: status.lineage,
                 subscription: subscription.clone(),
                 receiver: Arc::clone(receiver),
             };
             webhook_senders.spawn(run.go(upto));
         }
-        if partition == lease::TOLD_IN && standing.keep > 0 {
+        if partition == lease::LEASE_FEED_PARTITION && status.keep > 0 {
             let node = &self.shared.node;
             tokio::join!(
                 join_subtasks(&mut webhook_senders),
-                lease::tell(node, &self.hub, standing.lease),
+                lease::publish_events(node, &self.hub, status.lease),
                 Box::pin(super::apps::watch(node, &self.hub))
             );
         }
@@ -125,7 +125,7 @@ impl Serving {
         let mut failures = 0;
         loop {
             match self.configure(partition).await {
-                Ok(standing) => return standing,
+                Ok(status) => return status,
                 Err(why) => {
                     let hub = self.hub.name();
                     tracing::warn!(code = codes::EVENTS_WAIT.id, hub, partition = partition.0, %why, "event feed is not configured yet");
@@ -138,28 +138,28 @@ impl Serving {
 
     /// Keeps subscriptions unknown to this node: other nodes may have them configured, so their events must wait.
     async fn configure(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
-        let (standing, settings) = (self.hub.feed(partition).await?, &self.shared.node.config().events);
-        let names = standing.subscriptions.iter().map(|known| &known.name);
+        let (status, settings) = (self.hub.feed(partition).await?, &self.shared.node.config().events);
+        let names = status.subscriptions.iter().map(|known| &known.name);
         let unknown: Vec<&String> =
             names.clone().filter(|name| !settings.names(self.hub.name(), name)).collect();
         let mut keep = self.keep;
         if !unknown.is_empty() {
             let (code, hub) = (codes::SUBSCRIPTION_UNKNOWN.id, self.hub.name());
             tracing::warn!(code, hub, partition = partition.0, subscriptions = ?unknown, "events are waiting for a node that has their subscription configured");
-            keep = keep.max(standing.keep);
+            keep = keep.max(status.keep);
         }
         // Retention may have been raised for a failed receiver on every node but this one.
-        let is_behind = |upto: u64| standing.last.saturating_sub(upto) > keep;
-        let goes_on = |name: &String| self.subscriptions.iter().any(|(known, _)| known.name == *name);
-        if standing.subscriptions.iter().any(|known| goes_on(&known.name) && is_behind(known.upto)) {
-            keep = keep.max(standing.keep);
+        let is_behind = |upto: u64| status.last.saturating_sub(upto) > keep;
+        let is_configured = |name: &String| self.subscriptions.iter().any(|(known, _)| known.name == *name);
+        if status.subscriptions.iter().any(|known| is_configured(&known.name) && is_behind(known.upto)) {
+            keep = keep.max(status.keep);
         }
         let wanted: BTreeSet<&String> =
             self.subscriptions.iter().map(|(known, _)| &known.name).chain(unknown).collect();
         // A previous leader may have stopped while deleting the feed's events.
-        let has_leftovers = keep == 0 && standing.last >= standing.first.max(1);
-        if standing.keep == keep && names.eq(wanted.iter().copied()) && !has_leftovers {
-            return Ok(standing);
+        let has_leftovers = keep == 0 && status.last >= status.first.max(1);
+        if status.keep == keep && names.eq(wanted.iter().copied()) && !has_leftovers {
+            return Ok(status);
         }
         let wanted = ConfigureFeed { keep, subscriptions: wanted.into_iter().cloned().collect() };
         self.hub.ask_partition(partition, Command::ConfigureFeed(wanted)).await?;
@@ -186,7 +186,7 @@ impl Run {
             wanted: self.subscription.wanted.clone(),
             batch: self.subscription.batch,
             retry_for,
-            acknowledged_together: ACKNOWLEDGED_TOGETHER,
+            ack_batch_size: ACK_BATCH_SIZE,
         };
         let mut webhook_sender = WebhookSender::new(terms, upto);
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
@@ -194,14 +194,14 @@ impl Run {
         loop {
             // Interleave new events and dead letters, so that neither starves the other.
             if growth.has_changed().unwrap_or(false) {
-                tell_growth(&mut webhook_sender, &mut growth, &mut asked);
+                notify_growth(&mut webhook_sender, &mut growth, &mut asked);
             }
             let step = webhook_sender.next(self.now());
             let done = match step {
                 Step::Read { after } => self.read(&mut webhook_sender, after).await,
                 Step::ReadLetters { after } => self.read_letters(&mut webhook_sender, after).await,
-                Step::Acknowledge(told) => {
-                    let asked = self.hub.ask_partition(self.partition, Command::AcknowledgeFeed(told)).await;
+                Step::Acknowledge(ack) => {
+                    let asked = self.hub.ask_partition(self.partition, Command::AcknowledgeFeed(ack)).await;
                     asked.map(|_| webhook_sender.on_acknowledged())
                 }
                 Step::Post(events) => {
@@ -224,7 +224,7 @@ impl Run {
                     if growth.changed().await.is_err() {
                         return;
                     }
-                    tell_growth(&mut webhook_sender, &mut growth, &mut asked);
+                    notify_growth(&mut webhook_sender, &mut growth, &mut asked);
                     Ok(())
                 }
             };
@@ -302,7 +302,7 @@ impl Run {
 }
 
 /// `asked` is the count of dead-letter resend requests at the sender's last notification.
-fn tell_growth(webhook_sender: &mut WebhookSender, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
+fn notify_growth(webhook_sender: &mut WebhookSender, growth: &mut watch::Receiver<u64>, asked: &mut u64) {
     webhook_sender.on_grown(Growth::Events);
     if std::mem::replace(asked, *growth.borrow_and_update()) != *asked {
         webhook_sender.on_grown(Growth::Letters);

@@ -33,7 +33,7 @@ pub struct Terms {
     /// How long to retry before an event becomes a dead letter.
     pub retry_for: Duration,
     /// Events per acknowledgement while more are pending.
-    pub acknowledged_together: u64,
+    pub ack_batch_size: u64,
 }
 
 /// What to do next.
@@ -84,9 +84,9 @@ pub struct WebhookSender {
     delivered: Vec<u64>,
     /// End of the current backoff.
     pause_until: Duration,
-    for_events: Look,
+    for_events: PollState,
     /// This scans all dead letters, so it is due only after a resend request.
-    for_letters: Look,
+    for_letters: PollState,
     /// Position of that scan, and the dead letters found but not yet posted.
     letters_after: u64,
     wanted_again: VecDeque<LifecycleEvent>,
@@ -97,14 +97,14 @@ pub struct WebhookSender {
 
 /// Progress of a poll for new items.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Look {
+enum PollState {
     /// Also set if the feed grew after the last poll began, since that result may be stale.
     Due,
     Begun,
     Done,
 }
 
-impl Look {
+impl PollState {
     /// The state after a poll returns.
     fn after(self, has_found: bool) -> Self {
         if self == Self::Begun && !has_found { Self::Done } else { Self::Due }
@@ -125,8 +125,8 @@ impl WebhookSender {
             dead: Vec::new(),
             delivered: Vec::new(),
             pause_until: Duration::ZERO,
-            for_events: Look::Due,
-            for_letters: Look::Due,
+            for_events: PollState::Due,
+            for_letters: PollState::Due,
             letters_after: 0,
             wanted_again: VecDeque::new(),
             letters_turn: 0,
@@ -139,7 +139,7 @@ impl WebhookSender {
             return Step::Pause(self.pause_until - now);
         }
         let is_late = self.owed() > 0 && now >= self.owes_since + ACKNOWLEDGED_WITHIN;
-        if is_late || self.owed() >= self.terms.acknowledged_together {
+        if is_late || self.owed() >= self.terms.ack_batch_size {
             self.owes_since = now;
             return self.acknowledgement();
         }
@@ -157,9 +157,9 @@ impl WebhookSender {
         if let Some(batch) = &self.batch {
             return Step::Post(batch.events.clone());
         }
-        let has_letters = !self.wanted_again.is_empty() || self.for_letters != Look::Done;
-        if self.for_events != Look::Done && !(has_letters && self.letters_turn > 0) {
-            self.for_events = Look::Begun;
+        let has_letters = !self.wanted_again.is_empty() || self.for_letters != PollState::Done;
+        if self.for_events != PollState::Done && !(has_letters && self.letters_turn > 0) {
+            self.for_events = PollState::Begun;
             return Step::Read { after: self.settled };
         }
         self.letters_turn = self.letters_turn.saturating_sub(1);
@@ -168,8 +168,8 @@ impl WebhookSender {
             return Step::Post(self.batch.insert(batch).events.clone());
         }
         // Acknowledge first, or the scan would find dead letters that were just resent.
-        if self.for_letters != Look::Done && self.dead.is_empty() && self.delivered.is_empty() {
-            self.for_letters = Look::Begun;
+        if self.for_letters != PollState::Done && self.dead.is_empty() && self.delivered.is_empty() {
+            self.for_letters = PollState::Begun;
             return Step::ReadLetters { after: self.letters_after };
         }
         if self.owed() > 0 { self.acknowledgement() } else { Step::Rest }
@@ -216,7 +216,7 @@ impl WebhookSender {
 
     /// Takes a page of dead letters and queues those marked for resending. An empty page ends the scan.
     pub fn on_letters(&mut self, letters: Vec<DeadLetter>) {
-        if let (Look::Begun, Some(last)) = (self.for_letters, letters.last()) {
+        if let (PollState::Begun, Some(last)) = (self.for_letters, letters.last()) {
             self.letters_after = last.event.number;
         }
         self.for_letters = self.for_letters.after(!letters.is_empty());
@@ -227,8 +227,8 @@ impl WebhookSender {
     /// Notes new events or a resend request.
     pub fn on_grown(&mut self, by: Growth) {
         match by {
-            Growth::Events => self.for_events = Look::Due,
-            Growth::Letters => (self.for_letters, self.letters_after) = (Look::Due, 0),
+            Growth::Events => self.for_events = PollState::Due,
+            Growth::Letters => (self.for_letters, self.letters_after) = (PollState::Due, 0),
         }
     }
 
@@ -313,7 +313,7 @@ mod tests {
         let wanted = vec![Lifecycle::Started, Lifecycle::Completed];
         let subscription = "mail".to_owned();
         let retry_for = Duration::from_secs(100);
-        WebhookSender::new(Terms { subscription, wanted, batch, retry_for, acknowledged_together: 64 }, 4)
+        WebhookSender::new(Terms { subscription, wanted, batch, retry_for, ack_batch_size: 64 }, 4)
     }
 
     fn posted(step: Step) -> Vec<u64> {
@@ -366,10 +366,10 @@ mod tests {
                     webhook_sender.on_posted(Outcome::Failed("no answer".to_owned()), now);
                 }
                 Step::Pause(pause) => now += pause,
-                Step::Acknowledge(told) => {
-                    assert_eq!((told.upto, told.dead[0].number, told.dead[0].attempts), (5, 5, posts));
+                Step::Acknowledge(ack) => {
+                    assert_eq!((ack.upto, ack.dead[0].number, ack.dead[0].attempts), (5, 5, posts));
                     webhook_sender.on_acknowledged();
-                    assert_eq!(posted(webhook_sender.next(now)), [6], "the next goes on");
+                    assert_eq!(posted(webhook_sender.next(now)), [6], "the next one continues");
                     return;
                 }
                 other => panic!("{other:?} at {now:?}"),
@@ -394,7 +394,7 @@ mod tests {
         assert_eq!(
             webhook_sender.next(at(0)),
             Step::Rest,
-            "new events are no reason to go through all letters"
+            "new events do not trigger a scan of dead letters"
         );
         for _ in 0..2 {
             webhook_sender.on_grown(Growth::Letters);
@@ -426,11 +426,7 @@ mod tests {
         assert_eq!(webhook_sender.next(at(0)), Step::ReadLetters { after: 2 }, "none is passed twice");
         webhook_sender.on_grown(Growth::Letters);
         webhook_sender.on_letters(vec![letter(3, false)]);
-        assert_eq!(
-            webhook_sender.next(at(0)),
-            Step::ReadLetters { after: 0 },
-            "unless somebody has asked since"
-        );
+        assert_eq!(webhook_sender.next(at(0)), Step::ReadLetters { after: 0 }, "unless requested since");
     }
 
     #[test]

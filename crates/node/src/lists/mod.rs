@@ -25,7 +25,7 @@ const FIXED_BYTES: usize = 128;
 /// Upper bound on the encoding overhead of one tag.
 const TAG_BYTES: usize = 12;
 /// Schedules per query. The partition returns all of them, and each may have a 64 KiB input.
-const SCHEDULES_AT_ONCE: usize = 48;
+const SCHEDULES_PER_QUERY: usize = 48;
 
 /// The level of detail for each listed instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,7 +117,7 @@ pub async fn schedules(
 ) -> Result<Page<ScheduleView>, Unavailable> {
     let read =
         Page::read(hub.partitions_shown(), from, size, |Place { partition, after }, limit| async move {
-            let limit = limit.min(SCHEDULES_AT_ONCE);
+            let limit = limit.min(SCHEDULES_PER_QUERY);
             Ok(Part::up_to(limit, hub.query(partition, query::Schedules { after, limit }).await?))
         });
     hub.bulk().run(read).await?

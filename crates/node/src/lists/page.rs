@@ -14,11 +14,11 @@ pub(super) const BYTES_MAX: usize = 3 << 20;
 /// Maximum reads per page, not counting those that reach a partition's end.
 pub(super) const READS_MAX: usize = 64;
 /// Partitions queried concurrently if the first does not fill the page. Each may be in a distant region.
-const PARTITIONS_TOGETHER: usize = 8;
+const CONCURRENT_PARTITIONS: usize = 8;
 /// Maximum items reread concurrently.
-const ITEMS_TOGETHER: usize = 32;
+const CONCURRENT_ITEMS: usize = 32;
 /// Target total size of the items reread concurrently.
-const BYTES_TOGETHER: usize = 1 << 20;
+const CONCURRENT_BYTES: usize = 1 << 20;
 
 /// An element of a paged list.
 pub trait Item {
@@ -89,27 +89,28 @@ impl<T: Item> Page<T> {
         let mut left = partitions.as_slice();
         let Some(&first) = left.first() else { return Ok(page) };
         // One query per partition in a prefix of `left`. All are polled, as an unpolled one could block the others.
-        let mut asked = FuturesOrdered::new();
-        asked.push_back(ask(if first == from.partition { from } else { Place::start_of(first) }, page.size));
+        let mut requests = FuturesOrdered::new();
+        requests
+            .push_back(ask(if first == from.partition { from } else { Place::start_of(first) }, page.size));
         let mut reads = 0;
-        while let (Some((&partition, later)), Some(part)) = (left.split_first(), asked.next().await) {
+        while let (Some((&partition, later)), Some(part)) = (left.split_first(), requests.next().await) {
             let Part { items, next: after } = part?;
             if !items.into_iter().all(|item| page.add(partition, item)) {
                 break;
             }
-            let room = page.size - page.items.len();
+            let remaining = page.size - page.items.len();
             if after.is_some() {
                 reads += 1;
-                if room == 0 || reads == READS_MAX {
+                if remaining == 0 || reads == READS_MAX {
                     return Ok(Self { next: Some(Place { partition, after }), ..page });
                 }
-                asked.push_front(ask(Place { partition, after }, room));
-            } else if room == 0 {
+                requests.push_front(ask(Place { partition, after }, remaining));
+            } else if remaining == 0 {
                 return Ok(Self { next: later.first().copied().map(Place::start_of), ..page });
             } else {
                 left = later;
-                let unasked = left.iter().take(PARTITIONS_TOGETHER).skip(asked.len());
-                asked.extend(unasked.map(|partition| ask(Place::start_of(*partition), room)));
+                let unasked = left.iter().take(CONCURRENT_PARTITIONS).skip(requests.len());
+                requests.extend(unasked.map(|partition| ask(Place::start_of(*partition), remaining)));
             }
         }
         Ok(page)
@@ -127,7 +128,7 @@ impl<T: Item> Page<T> {
             let (partitions, items): (Vec<_>, Vec<_>) = unread.by_ref().take(together).unzip();
             let items = try_join_all(items.into_iter().map(&ask)).await?;
             let largest = items.iter().flatten().map(T::bytes).fold(1, usize::max);
-            together = (BYTES_TOGETHER / largest).clamp(1, ITEMS_TOGETHER.min(8 * together));
+            together = (CONCURRENT_BYTES / largest).clamp(1, CONCURRENT_ITEMS.min(8 * together));
             let mut read = partitions.into_iter().zip(items);
             if !read.all(|(partition, item)| item.is_none_or(|item| page.add(partition, item))) {
                 break;

@@ -34,13 +34,13 @@ impl Item for Row {
 
 /// Row sizes by partition. Rows of size zero do not match the filter.
 #[derive(Default)]
-struct Far {
+struct FakePartitions {
     partitions: Vec<Vec<usize>>,
     down: Option<PartitionId>,
     asked: Cell<usize>,
 }
 
-impl Far {
+impl FakePartitions {
     fn of(partitions: Vec<Vec<usize>>) -> Self {
         Self { partitions, ..Self::default() }
     }
@@ -110,7 +110,7 @@ async fn the_pages_have_each_item_once_and_in_order() {
         let entropy = SimEntropy::new(seed);
         let below = |bound: usize| usize::try_from(entropy.below(bound as u64)).expect("it is below one");
         let bytes = |_| below(if entropy.chance(seed % 50) { BYTES_MAX } else { 3 });
-        let far = Far::of((0..=below(20)).map(|_| (0..below(50)).map(bytes).collect()).collect());
+        let far = FakePartitions::of((0..=below(20)).map(|_| (0..below(50)).map(bytes).collect()).collect());
         let of = |id| far.rows(id).filter_map(grown).map(move |row| (id, row));
         let expected: Vec<_> = far.ids().into_iter().flat_map(of).collect();
         assert_eq!(far.all(1 + below(200)).await, expected, "seed {seed}");
@@ -120,7 +120,7 @@ async fn the_pages_have_each_item_once_and_in_order() {
 #[tokio::test(start_paused = true)]
 async fn sparse_partitions_are_queried_concurrently() {
     for (partitions, round_trips) in [(8, 2), (32, 5)] {
-        let far = Far::of(vec![vec![1]; partitions]);
+        let far = FakePartitions::of(vec![vec![1]; partitions]);
         assert_eq!(within(round_trips, far.page(Place::default(), 100)).await, Some(partitions));
         assert_eq!(far.asked.get(), partitions);
     }
@@ -129,7 +129,7 @@ async fn sparse_partitions_are_queried_concurrently() {
 #[tokio::test(start_paused = true)]
 async fn partition_that_fills_the_page_is_the_only_one_queried() {
     for (bytes, shown, reads) in [(1, ROWS_MAX, 1), (0, 0, READS_MAX)] {
-        let far = Far::of(vec![vec![bytes; 10_000]; 8]);
+        let far = FakePartitions::of(vec![vec![bytes; 10_000]; 8]);
         let page = far.page(Place::default(), ROWS_MAX).await.expect("all are up");
         assert_eq!((page.items.len(), page.next.is_some(), far.asked.get()), (shown, true, reads));
     }
@@ -137,14 +137,15 @@ async fn partition_that_fills_the_page_is_the_only_one_queried() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partition_that_is_down_fails_only_the_page_that_reaches_it() {
-    let far = Far { down: Some(PartitionId(3)), ..Far::of(vec![vec![1]; 8]) };
+    let far = FakePartitions { down: Some(PartitionId(3)), ..FakePartitions::of(vec![vec![1]; 8]) };
     assert_eq!(within(2, far.page(Place::default(), 3)).await, Some(3));
     assert_eq!(far.page(Place::default(), 4).await.err(), Some(Unavailable::NotLeading));
 }
 
 #[tokio::test(start_paused = true)]
 async fn cursor_in_a_skipped_partition_hides_no_item_of_the_next() {
-    let (far, from) = (Far::of(vec![vec![1; 5]; 2]), Place { partition: PartitionId(0), after: Some(3) });
+    let (far, from) =
+        (FakePartitions::of(vec![vec![1; 5]; 2]), Place { partition: PartitionId(0), after: Some(3) });
     let read = Page::read(vec![PartitionId(1)], from, 100, |place, limit| far.ask(place, limit));
     assert_eq!(within(1, read).await, Some(5));
 }
@@ -152,12 +153,13 @@ async fn cursor_in_a_skipped_partition_hides_no_item_of_the_next() {
 #[tokio::test(start_paused = true)]
 async fn short_values_share_round_trips_and_large_ones_are_not_read_ahead() {
     for (bytes, shown, reads) in [(100, 100, 100), (BYTES_MAX / 3, 3, 4)] {
-        let page = Far::of(vec![vec![1; 13]; 8]).page(Place::default(), 100).await.expect("all are up");
-        let asked = Cell::new(0);
+        let page =
+            FakePartitions::of(vec![vec![1; 13]; 8]).page(Place::default(), 100).await.expect("all are up");
+        let calls = Cell::new(0);
         let read = page.read_again(|row| {
-            asked.set(asked.get() + 1);
+            calls.set(calls.get() + 1);
             after_a_round_trip(Some(Row { bytes, ..row }))
         });
-        assert_eq!((within(5, read).await, asked.get()), (Some(shown), reads));
+        assert_eq!((within(5, read).await, calls.get()), (Some(shown), reads));
     }
 }

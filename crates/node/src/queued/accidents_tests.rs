@@ -56,13 +56,13 @@ impl World {
         for instance in INSTANCES {
             let (instance, execution) = (instance.to_owned(), "e".repeat(32));
             let start = StartOrchestration { instance, execution, ..StartOrchestration::default() };
-            world.carry_out(Command::StartOrchestration(start));
+            world.execute(Command::StartOrchestration(start));
         }
         world
     }
 
     /// Commits a command in the partition.
-    fn carry_out(&mut self, command: Command) -> Reply {
+    fn execute(&mut self, command: Command) -> Reply {
         self.index += 1;
         let id = LogId { term: 1, index: self.index };
         let seconds = i64::try_from(self.clock.wall().as_secs()).expect("a time of day");
@@ -70,11 +70,11 @@ impl World {
         loop {
             let needs = match try_apply(&mut self.partition, id, &entry) {
                 Ok(effects) => {
-                    let mut told = effects.iter().filter_map(|effect| match effect {
+                    let mut replies = effects.iter().filter_map(|effect| match effect {
                         Effect::Reply(reply) => Some(reply.clone()),
                         _ => None,
                     });
-                    return told.next().expect("a client's command is answered");
+                    return replies.next().expect("a client's command is answered");
                 }
                 Err(needs) => needs,
             };
@@ -95,8 +95,8 @@ impl World {
         }
         match self.chance.below(6) {
             0 => self.late.push(command),
-            1 => drop(self.carry_out(command)),
-            _ => return Ok(self.carry_out(command)),
+            1 => drop(self.execute(command)),
+            _ => return Ok(self.execute(command)),
         }
         Err(Unavailable::Unknown)
     }
@@ -145,7 +145,7 @@ impl World {
     fn time_passes(&mut self) {
         for command in std::mem::take(&mut self.late) {
             if self.chance.chance(500) {
-                self.carry_out(command);
+                self.execute(command);
             }
         }
         let seconds = [1, 30, 200, 2_000][usize::try_from(self.chance.below(4)).expect("is small")];
@@ -154,8 +154,8 @@ impl World {
 
     /// Resolves writes with an unknown outcome by inspecting their instances, as an operator would.
     fn decide(&mut self) {
-        for (number, write, standing) in self.store.list() {
-            if standing != WriteStatus::Undecided {
+        for (number, write, status) in self.store.list() {
+            if status != WriteStatus::Undecided {
                 continue;
             }
             let decided = if self.arrived(&write.instance).contains(&self.queued[&number]) {
@@ -197,7 +197,7 @@ fn live(seed: u64) {
         }
     }
     world.is_led = true;
-    let is_open = |standing| !matches!(standing, WriteStatus::Ended(_));
+    let is_open = |status| !matches!(status, WriteStatus::Ended(_));
     for _ in 0..100 * STEPS {
         if world.store.numbers(is_open).count() == 0 {
             break;

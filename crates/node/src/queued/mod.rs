@@ -24,12 +24,12 @@ use tokio::sync::Notify;
 
 pub use self::sending::spawn;
 pub use self::store::FILE;
-pub use self::store::{Ended, Trouble, Write, WriteStatus};
+pub use self::store::{Ended, QueueError, Write, WriteStatus};
 use self::store::{LIMITS, Store};
 use crate::Hub;
 
 /// How long a write waits for a leader before it is queued. Longer than an election.
-const LEADER_PATIENCE: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 tokio::task_local! {
     static WISH: Arc<QueueRequest>;
@@ -49,15 +49,15 @@ pub struct Queued {
 struct Summary {
     waiting: usize,
     undecided: Vec<u64>,
-    trouble: Option<Trouble>,
+    fault: Option<QueueError>,
 }
 
 impl Summary {
     fn of(store: &Store) -> Self {
         Self {
-            waiting: store.numbers(|standing| !matches!(standing, WriteStatus::Ended(_))).count(),
-            undecided: store.numbers(|standing| standing == WriteStatus::Undecided).collect(),
-            trouble: store.trouble().cloned(),
+            waiting: store.numbers(|status| !matches!(status, WriteStatus::Ended(_))).count(),
+            undecided: store.numbers(|status| status == WriteStatus::Undecided).collect(),
+            fault: store.fault().cloned(),
         }
     }
 }
@@ -90,7 +90,7 @@ impl Queued {
 
     /// Waits briefly for the instance's queued writes. They drain at one per round trip, so a caller whose
     /// writes were queued instantly would keep the queue from ever emptying.
-    async fn lets_pass(&self, write: &Write) {
+    async fn wait_for_drain(&self, write: &Write) {
         let passed = async {
             loop {
                 let ended = self.one_ended.notified();
@@ -101,7 +101,7 @@ impl Queued {
             }
         };
         // On timeout, the write is queued behind them.
-        let _late = tokio::time::timeout(LEADER_PATIENCE, passed).await;
+        let _late = tokio::time::timeout(LEADER_TIMEOUT, passed).await;
     }
 
     fn summary(&self) -> Summary {
@@ -120,8 +120,8 @@ impl Queued {
 
     /// The count of writes that await sending or an operator's decision. At least 1 if the file is unreadable.
     pub fn waiting(&self) -> u32 {
-        let Summary { waiting, trouble, .. } = self.summary();
-        u32::try_from(waiting).unwrap_or(u32::MAX).max(trouble.is_some().into())
+        let Summary { waiting, fault, .. } = self.summary();
+        u32::try_from(waiting).unwrap_or(u32::MAX).max(fault.is_some().into())
     }
 
     /// The numbers of the writes that need an operator's decision.
@@ -136,17 +136,17 @@ impl Queued {
     }
 
     /// The fault that prevents queueing and sending, if any.
-    pub fn trouble(&self) -> Option<Trouble> {
-        self.summary().trouble
+    pub fn fault(&self) -> Option<QueueError> {
+        self.summary().fault
     }
 
     /// Resends a write that an operator has confirmed was not applied. `false` if no such write is pending.
-    pub fn send(&self, number: u64) -> Result<bool, Trouble> {
+    pub fn send(&self, number: u64) -> Result<bool, QueueError> {
         self.change(|store| store.decide(number))
     }
 
     /// Drops a pending write. `false` if no such write is pending.
-    pub fn drop_write(&self, number: u64) -> Result<bool, Trouble> {
+    pub fn drop_write(&self, number: u64) -> Result<bool, QueueError> {
         self.change(|store| store.end(number, Ended::Dropped, String::new()))
     }
 }
@@ -157,7 +157,7 @@ pub struct QueueRequest {
     queued: Arc<Queued>,
     /// A request id for the write, remembered as long as a caller's own.
     key: String,
-    came_to: Mutex<Option<Result<Receipt, Trouble>>>,
+    outcome: Mutex<Option<Result<Receipt, QueueError>>>,
 }
 
 /// Confirms that a write was queued.
@@ -172,15 +172,15 @@ pub struct Receipt {
 impl QueueRequest {
     /// `key` must be a unique string of 32 hex digits.
     pub fn new(queued: Arc<Queued>, key: String) -> Self {
-        Self { queued, key, came_to: Mutex::default() }
+        Self { queued, key, outcome: Mutex::default() }
     }
 
     /// Runs `does` with queueing enabled. If a receipt is returned, the result confirms only the queueing.
-    pub async fn around<T>(self, does: impl Future<Output = T>) -> Result<(T, Option<Receipt>), Trouble> {
-        let wish = Arc::new(self);
-        let done = WISH.scope(Arc::clone(&wish), does).await;
-        let came_to = wish.came_to().take();
-        Ok((done, came_to.transpose()?))
+    pub async fn around<T>(self, does: impl Future<Output = T>) -> Result<(T, Option<Receipt>), QueueError> {
+        let queue_request = Arc::new(self);
+        let done = WISH.scope(Arc::clone(&queue_request), does).await;
+        let outcome = queue_request.outcome().take();
+        Ok((done, outcome.transpose()?))
     }
 
     /// The current task's queue request, if any.
@@ -190,11 +190,11 @@ impl QueueRequest {
 
     /// Whether this task's write was queued, in which case there is nothing to read or wait for yet.
     pub fn is_queued() -> bool {
-        Self::now().is_some_and(|wish| matches!(*wish.came_to(), Some(Ok(_))))
+        Self::now().is_some_and(|queue_request| matches!(*queue_request.outcome(), Some(Ok(_))))
     }
 
-    fn came_to(&self) -> MutexGuard<'_, Option<Result<Receipt, Trouble>>> {
-        self.came_to.lock().unwrap_or_else(PoisonError::into_inner)
+    fn outcome(&self) -> MutexGuard<'_, Option<Result<Receipt, QueueError>>> {
+        self.outcome.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends a command to the instance's partition, and queues it if it was not applied or its outcome is unknown.
@@ -226,17 +226,17 @@ impl QueueRequest {
         let is_behind = |is_led| self.queued.store().is_behind(&write, is_led);
         let mut is_led = route.as_ref().is_some_and(Route::is_led);
         if let Some(route) = route.filter(|_| !is_led && !is_behind(false)) {
-            is_led = route.leads_within(LEADER_PATIENCE).await.is_ok();
+            is_led = route.leads_within(LEADER_TIMEOUT).await.is_ok();
         }
         if is_led {
-            self.queued.lets_pass(&write).await;
+            self.queued.wait_for_drain(&write).await;
         }
         let mut why = Unavailable::NotLeading;
         if is_led && !is_behind(true) {
             let began_ms = self.queued.store().now_ms();
             why = match hub.ask_now(instance, command.clone()).await {
                 Err(why @ (Unavailable::NotLeading | Unavailable::NotServing | Unavailable::Unknown)) => why,
-                told => return told,
+                outcome => return outcome,
             };
             write.unsure_ms = (why == Unavailable::Unknown).then_some(began_ms);
         }
@@ -247,16 +247,16 @@ impl QueueRequest {
         };
         let queued = self.queued.change(|store| {
             if hub.is_on_a_removed_node() {
-                return Some(Err(Trouble::Removed));
+                return Some(Err(QueueError::Removed));
             }
             // Checked under the store's lock, which a switchover takes to list the queue.
             if !hub.gate().may_queue() {
                 return None;
             }
-            let was_sound = store.trouble().is_none();
+            let was_sound = store.fault().is_none();
             let queued = store.push(write, command);
             // The disk failed during this write, so the next start may still find and send it.
-            if was_sound && store.trouble().is_some() {
+            if was_sound && store.fault().is_some() {
                 why = Unavailable::Unknown;
             }
             Some(queued)
@@ -266,7 +266,7 @@ impl QueueRequest {
         // Reporting an unknown outcome takes precedence over a failure to queue.
         if is_queued || why != Unavailable::Unknown {
             let receipt = queued.map(|number| Receipt { number, instance: instance.as_str().to_owned() });
-            *self.came_to() = Some(receipt);
+            *self.outcome() = Some(receipt);
         }
         if is_queued { Ok(reply) } else { Err(why) }
     }
@@ -302,7 +302,7 @@ mod tests {
         queued
             .change(|store| store.push(Write::default(), Command::RaiseEvent(RaiseEvent::default())))
             .unwrap();
-        let meanwhile = queued.change(|_| (queued.waiting(), queued.undecided(), queued.trouble()));
+        let meanwhile = queued.change(|_| (queued.waiting(), queued.undecided(), queued.fault()));
         assert_eq!(meanwhile, (1, Vec::new(), None));
     }
 
@@ -314,8 +314,11 @@ mod tests {
         let [own, other] = ["a", "b"].map(|id| Write { instance: id.to_owned(), ..Write::default() });
         let number =
             queued.change(|store| store.push(own.clone(), Command::RaiseEvent(RaiseEvent::default())));
-        let mut waits = Box::pin(queued.lets_pass(&own));
-        assert_eq!([(&mut waits).now_or_never(), queued.lets_pass(&other).now_or_never()], [None, Some(())]);
+        let mut waits = Box::pin(queued.wait_for_drain(&own));
+        assert_eq!(
+            [(&mut waits).now_or_never(), queued.wait_for_drain(&other).now_or_never()],
+            [None, Some(())]
+        );
         queued.drop_write(number.unwrap()).unwrap();
         assert_eq!(waits.now_or_never(), Some(()));
     }

@@ -14,7 +14,7 @@ use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
 use super::store::{Attempt, Ended, Store};
-use super::{Queued, Trouble};
+use super::{QueueError, Queued};
 use crate::{Hub, Node};
 
 /// The polling interval for sendable writes.
@@ -22,7 +22,7 @@ const EVERY: Duration = Duration::from_millis(500);
 /// The polling interval after a disk failure.
 const EVERY_BROKEN: Duration = Duration::from_secs(30);
 /// Maximum instances per partition with a write in flight.
-const AT_ONCE: usize = 32;
+const CONCURRENCY_MAX: usize = 32;
 /// Maximum batches per round. Writes may keep arriving, and other partitions wait for the round to end.
 const ROUND_MAX: usize = 256;
 
@@ -49,11 +49,11 @@ pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
 }
 
 /// Runs one round for a partition. Returns whether more writes could be sent immediately.
-async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
+async fn send(node: &Node, place: (u32, u32)) -> Result<bool, QueueError> {
     if node.knows_time() {
         node.queued().change(Store::trust_clock);
     }
-    node.queued().change(Store::keep_doubts)?;
+    node.queued().change(Store::persist_unknown_outcomes)?;
     let (id, partition) = (HubId(place.0), PartitionId(place.1));
     let Some(hub) = node.open_hub_of(id) else { return refuse_if_removed(node, place).await.map(|()| false) };
     let (queued, is_led) = (node.queued(), || hub.route(partition).is_some_and(|route| route.is_led()));
@@ -62,17 +62,17 @@ async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
     }
     for _ in 0..ROUND_MAX {
         let mut begun = Vec::new();
-        while begun.len() < AT_ONCE && is_led() {
+        while begun.len() < CONCURRENCY_MAX && is_led() {
             match queued.change(|store| store.begin(place, &begun)) {
                 Ok(Some(attempt)) => begun.push(attempt),
-                Err(trouble) if begun.is_empty() => return Err(trouble),
+                Err(error) if begun.is_empty() => return Err(error),
                 // Writes already marked as attempted must still be sent.
                 Ok(None) | Err(_) => break,
             }
         }
         let sent = join_all(begun.into_iter().map(|attempt| send_one(queued, &hub, attempt))).await;
-        let goes_on: Vec<bool> = sent.into_iter().collect::<Result<_, _>>()?;
-        if goes_on.is_empty() || goes_on.contains(&false) {
+        let continues: Vec<bool> = sent.into_iter().collect::<Result<_, _>>()?;
+        if continues.is_empty() || continues.contains(&false) {
             return Ok(false);
         }
     }
@@ -80,7 +80,7 @@ async fn send(node: &Node, place: (u32, u32)) -> Result<bool, Trouble> {
 }
 
 /// A hub that is not open may be undeleted later, or be new to this node. Only the catalog knows if it was removed.
-async fn refuse_if_removed(node: &Node, place: (u32, u32)) -> Result<(), Trouble> {
+async fn refuse_if_removed(node: &Node, place: (u32, u32)) -> Result<(), QueueError> {
     let known = tokio::time::timeout(EVERY, node.catalog().unless_older(node.catalog().hubs())).await;
     if known.is_ok_and(|known| known.is_ok_and(|known| known.iter().all(|hub| hub.id.0 != place.0))) {
         node.queued().change(|store| store.refuse_all(place, "its task hub was removed"))?;
@@ -89,7 +89,7 @@ async fn refuse_if_removed(node: &Node, place: (u32, u32)) -> Result<(), Trouble
 }
 
 /// Marks a start as applied if its execution exists. That needs no operator, however old the attempt is.
-async fn settle_starts(queued: &Queued, hub: &Hub, place: (u32, u32)) -> Result<(), Trouble> {
+async fn settle_starts(queued: &Queued, hub: &Hub, place: (u32, u32)) -> Result<(), QueueError> {
     let undecided = queued.store().undecided_starts(place);
     for (number, write) in undecided {
         let Ok(instance) = InstanceId::parse(&write.instance) else { continue };
@@ -103,7 +103,7 @@ async fn settle_starts(queued: &Queued, hub: &Hub, place: (u32, u32)) -> Result<
 }
 
 /// Sends one write. Returns whether the next may follow.
-async fn send_one(queued: &Queued, hub: &Hub, attempt: Attempt) -> Result<bool, Trouble> {
+async fn send_one(queued: &Queued, hub: &Hub, attempt: Attempt) -> Result<bool, QueueError> {
     let Attempt { number, instance, command, is_first } = attempt;
     let Ok(instance) = InstanceId::parse(&instance) else { return Ok(false) };
     let answer = hub.ask(&instance, command).await;
@@ -116,7 +116,7 @@ pub(super) fn settle(
     number: u64,
     is_first: bool,
     answer: Result<Reply, Unavailable>,
-) -> Result<bool, Trouble> {
+) -> Result<bool, QueueError> {
     let (ended, refused) = match answer {
         Ok(Reply::Refused(refusal)) => (Ended::Refused, why(refusal).to_owned()),
         Ok(Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. }) => {
@@ -125,7 +125,7 @@ pub(super) fn settle(
         Err(why @ (Unavailable::TooLarge { .. } | Unavailable::Undeliverable { .. })) => {
             (Ended::Refused, why.to_string())
         }
-        Err(Unavailable::Unknown) => return store.doubt(number).map(|()| false),
+        Err(Unavailable::Unknown) => return store.mark_outcome_unknown(number).map(|()| false),
         Err(
             Unavailable::NotLeading
             | Unavailable::NotServing

@@ -114,7 +114,7 @@ impl Write {
 
 /// Why a write could not be queued or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum QueueError {
     /// The queue is at capacity.
     #[error("this node's write queue is full ({writes} writes, {bytes} bytes)")]
     Full { writes: usize, bytes: u64 },
@@ -127,8 +127,8 @@ pub enum Trouble {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "fits `map_err` as it is")]
-fn file(error: storage::Error) -> Trouble {
-    Trouble::File(error.to_string())
+fn file(error: storage::Error) -> QueueError {
+    QueueError::File(error.to_string())
 }
 
 /// A write that is being sent.
@@ -152,7 +152,7 @@ pub(super) struct Store {
     limits: Limits,
     /// `None` until the first queued write creates the file.
     tables: Option<Tables>,
-    trouble: Option<Trouble>,
+    fault: Option<QueueError>,
     last: u64,
     writes: BTreeMap<u64, Write>,
     /// Writes attempted before this start. Their age is not known yet, as the clock may have stopped meanwhile.
@@ -163,12 +163,12 @@ impl Store {
     /// Loads the queue. An unreadable file is left untouched and disables queueing.
     pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path, clock: Arc<dyn Clock>, limits: Limits) -> Self {
         let (path, opened) = (data_dir.join(FILE), (clock.wall(), clock.monotonic()));
-        let (tables, trouble, writes, unmeasured) = (None, None, BTreeMap::new(), BTreeSet::new());
+        let (tables, error, writes, unmeasured) = (None, None, BTreeMap::new(), BTreeSet::new());
         let mut store =
-            Self { disk, path, clock, opened, limits, tables, trouble, last: 0, writes, unmeasured };
+            Self { disk, path, clock, opened, limits, tables, fault: error, last: 0, writes, unmeasured };
         // If the existence check fails, opening the file will tell.
         if store.disk.exists(&store.path).unwrap_or(true) {
-            store.trouble = store.read().err();
+            store.fault = store.read().err();
         }
         let attempted = store.open_writes().filter(|(_, write)| write.unsure_ms.is_some());
         store.unmeasured = attempted.map(|(number, _)| number).collect();
@@ -183,14 +183,14 @@ impl Store {
         }
     }
 
-    fn read(&mut self) -> Result<(), Trouble> {
+    fn read(&mut self) -> Result<(), QueueError> {
         let tables = Tables::open(Arc::clone(&self.disk), &self.path, Options::default()).map_err(file)?;
         self.last = tables.applied().map_err(file)?.index;
         for (key, value) in tables.scan(b"w", b"x", usize::MAX).map_err(file)? {
             let number = key[1..].try_into().map(u64::from_be_bytes);
             let write = Write::decode(value);
             let (Ok(number), Ok(write)) = (number, write) else {
-                return Err(Trouble::File("a row is not a valid queued write".to_owned()));
+                return Err(QueueError::File("a row is not a valid queued write".to_owned()));
             };
             self.writes.insert(number, write);
         }
@@ -199,7 +199,7 @@ impl Store {
     }
 
     /// Persists unknown outcomes, so that they stay unknown if the clock catches up with a future attempt time.
-    pub(super) fn keep_doubts(&mut self) -> Result<(), Trouble> {
+    pub(super) fn persist_unknown_outcomes(&mut self) -> Result<(), QueueError> {
         let now = self.now_ms();
         let is_new =
             |write: &Write| write.unsure_ms != Some(0) && write.standing(now) == WriteStatus::Undecided;
@@ -217,8 +217,8 @@ impl Store {
     }
 
     /// The fault that prevents queueing and sending, if any.
-    pub(super) fn trouble(&self) -> Option<&Trouble> {
-        self.trouble.as_ref()
+    pub(super) fn fault(&self) -> Option<&QueueError> {
+        self.fault.as_ref()
     }
 
     /// All stored writes, by number.
@@ -271,7 +271,7 @@ impl Store {
     }
 
     /// Queues a write durably and returns its number. A retry gets the original's number.
-    pub(super) fn push(&mut self, mut write: Write, mut command: Command) -> Result<u64, Trouble> {
+    pub(super) fn push(&mut self, mut write: Write, mut command: Command) -> Result<u64, QueueError> {
         write.request = command.request_mut().and_then(|request| request.clone());
         write.fingerprint = command.fingerprint();
         if let Some(number) = self.repeated(&write) {
@@ -283,7 +283,7 @@ impl Store {
         write.queued_ms = self.now_ms();
         let (writes, bytes) = (self.open_writes().count(), self.open_writes().map(|(_, it)| it.bytes).sum());
         if writes >= self.limits.writes || write.bytes > self.limits.bytes.saturating_sub(bytes) {
-            return Err(Trouble::Full { writes, bytes });
+            return Err(QueueError::Full { writes, bytes });
         }
         let number = self.last + 1;
         self.put(number, write, vec![(key(b'c', number), Some(command))])?;
@@ -321,7 +321,11 @@ impl Store {
 
     /// Begins an attempt at a partition's next write, skipping the instances in `begun`. From then on the write counts
     /// as possibly applied.
-    pub(super) fn begin(&mut self, place: (u32, u32), begun: &[Attempt]) -> Result<Option<Attempt>, Trouble> {
+    pub(super) fn begin(
+        &mut self,
+        place: (u32, u32),
+        begun: &[Attempt],
+    ) -> Result<Option<Attempt>, QueueError> {
         let is_free = |write: &Write| begun.iter().all(|it| it.instance != write.instance);
         let next = self.sendable().find(|(_, write)| (write.hub, write.partition) == place && is_free(write));
         let Some((number, mut write)) = next.map(|(number, write)| (number, write.clone())) else {
@@ -332,7 +336,7 @@ impl Store {
             write.unsure_ms = Some(self.now_ms());
             self.put(number, write, Vec::new())?;
         }
-        let lost = || Trouble::File(format!("the command of write {number} is missing"));
+        let lost = || QueueError::File(format!("the command of write {number} is missing"));
         let tables = self.tables.as_ref().ok_or_else(lost)?;
         let stored = tables.get(&key(b'c', number)).map_err(file)?.ok_or_else(lost)?;
         let command = Entry::decode(stored).ok().and_then(|entry| entry.command).ok_or_else(lost)?;
@@ -340,14 +344,14 @@ impl Store {
     }
 
     /// Marks a write as not applied, to be sent once its partition has a leader. `false` if it is not pending.
-    pub(super) fn retry(&mut self, number: u64) -> Result<bool, Trouble> {
-        let is_there = self.change(number, |write| write.unsure_ms = None)?;
+    pub(super) fn retry(&mut self, number: u64) -> Result<bool, QueueError> {
+        let exists = self.change(number, |write| write.unsure_ms = None)?;
         self.unmeasured.remove(&number);
-        Ok(is_there)
+        Ok(exists)
     }
 
     /// Records that an attempt may have succeeded, even if an operator decided otherwise while it was in flight.
-    pub(super) fn doubt(&mut self, number: u64) -> Result<(), Trouble> {
+    pub(super) fn mark_outcome_unknown(&mut self, number: u64) -> Result<(), QueueError> {
         if self.writes.get(&number).is_some_and(|write| write.unsure_ms.is_none()) {
             // It was already too old to retry when the operator decided.
             self.change(number, |write| write.unsure_ms = Some(0))?;
@@ -356,7 +360,7 @@ impl Store {
     }
 
     /// Records an operator's finding that a write was not applied. Ignored while an attempt may be in flight.
-    pub(super) fn decide(&mut self, number: u64) -> Result<bool, Trouble> {
+    pub(super) fn decide(&mut self, number: u64) -> Result<bool, QueueError> {
         match self.writes.get(&number).map(|write| write.standing(self.now_ms())) {
             Some(WriteStatus::Undecided) => self.retry(number),
             Some(WriteStatus::Waiting) => Ok(true),
@@ -365,7 +369,7 @@ impl Store {
     }
 
     /// Finishes a write. `false` if no such write is pending.
-    pub(super) fn end(&mut self, number: u64, ended: Ended, refused: String) -> Result<bool, Trouble> {
+    pub(super) fn end(&mut self, number: u64, ended: Ended, refused: String) -> Result<bool, QueueError> {
         self.change(number, |write| {
             if ended == Ended::Refused {
                 // Log it: only recent outcomes are retained, and the caller assumes success.
@@ -387,13 +391,13 @@ impl Store {
     }
 
     /// Refuses all pending writes of a partition.
-    pub(super) fn refuse_all(&mut self, place: (u32, u32), why: &str) -> Result<(), Trouble> {
+    pub(super) fn refuse_all(&mut self, place: (u32, u32), why: &str) -> Result<(), QueueError> {
         let of_place = self.open_writes().filter(|(_, write)| (write.hub, write.partition) == place);
         let numbers: Vec<u64> = of_place.map(|(number, _)| number).collect();
         numbers.into_iter().try_for_each(|number| self.end(number, Ended::Refused, why.to_owned()).map(drop))
     }
 
-    fn change(&mut self, number: u64, how: impl FnOnce(&mut Write)) -> Result<bool, Trouble> {
+    fn change(&mut self, number: u64, how: impl FnOnce(&mut Write)) -> Result<bool, QueueError> {
         let open = self.writes.get(&number).filter(|write| write.ended.is_none());
         let Some(mut write) = open.cloned() else { return Ok(false) };
         how(&mut write);
@@ -415,14 +419,19 @@ impl Store {
     }
 
     /// Durably stores a write together with `more` rows. After a failure the file is not touched again.
-    fn put(&mut self, number: u64, write: Write, more: Vec<(Bytes, Option<Bytes>)>) -> Result<(), Trouble> {
-        if let Some(trouble) = &self.trouble {
-            return Err(trouble.clone());
+    fn put(
+        &mut self,
+        number: u64,
+        write: Write,
+        more: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<(), QueueError> {
+        if let Some(cause) = &self.fault {
+            return Err(cause.clone());
         }
         if self.tables.is_none() {
             self.read()?;
         }
-        let lost = || Trouble::File("the queue is not open".to_owned());
+        let lost = || QueueError::File("the queue is not open".to_owned());
         let tables = self.tables.as_ref().ok_or_else(lost)?;
         if number > self.last {
             // A new write to a moved file would be lost at restart. This process still sends the pending ones.
@@ -439,7 +448,7 @@ impl Store {
             // operation.
             Ok(()) => drop(tables.store(again, Durability::Checkpoint)),
             Err(full @ storage::Error::Full { .. }) => return Err(file(full)),
-            Err(error) => return Err(self.trouble.insert(file(error)).clone()),
+            Err(error) => return Err(self.fault.insert(file(error)).clone()),
         }
         self.last = last;
         self.writes.insert(number, write);
@@ -448,8 +457,8 @@ impl Store {
 }
 
 /// The prefix `c` keys a write's command, and `w` its metadata. The write's number follows.
-fn key(room: u8, number: u64) -> Bytes {
-    [&[room][..], &number.to_be_bytes()].concat().into()
+fn key(table: u8, number: u64) -> Bytes {
+    [&[table][..], &number.to_be_bytes()].concat().into()
 }
 
 #[cfg(test)]
@@ -478,13 +487,13 @@ mod tests {
 
         /// Simulates a crash and restart.
         fn reopen(&self, store: Store) -> Store {
-            let mut store = self.reopen_unheard(store);
+            let mut store = self.reopen_unconfirmed(store);
             store.trust_clock();
             store
         }
 
         /// Like `reopen`, but no seed node has confirmed the time yet.
-        fn reopen_unheard(&self, store: Store) -> Store {
+        fn reopen_unconfirmed(&self, store: Store) -> Store {
             self.disk.halt();
             drop(store);
             self.disk.restart(Restart::PowerCut);
@@ -508,7 +517,7 @@ mod tests {
     }
 
     fn standings(store: &Store) -> Vec<WriteStatus> {
-        store.list().into_iter().map(|(.., standing)| standing).collect()
+        store.list().into_iter().map(|(.., status)| status).collect()
     }
 
     #[test]
@@ -517,7 +526,7 @@ mod tests {
         let mut store = world.open(9);
         store.push(write("a"), event("one")).expect("there is room");
         world.disk.rename(&store.path, Path::new("data/old")).expect("it is there");
-        assert!(matches!(store.push(write("b"), event("two")), Err(Trouble::File(_))));
+        assert!(matches!(store.push(write("b"), event("two")), Err(QueueError::File(_))));
         assert_eq!(next(&mut store).as_deref(), Some("a one"));
     }
 
@@ -579,7 +588,7 @@ mod tests {
         assert_eq!(store.end(1, Ended::Done, String::new()), Ok(true));
         assert_eq!(store.push(write("a"), keyed("one")), Ok(1));
         assert_eq!(store.end(2, Ended::Dropped, String::new()), Ok(true));
-        assert_eq!(store.push(write("a"), keyed("two")), Ok(3), "it was not carried out");
+        assert_eq!(store.push(write("a"), keyed("two")), Ok(3), "it was not executed");
         world.clock.advance(Duration::from_secs(REQUEST_WINDOW_SECONDS));
         assert_eq!(store.push(write("a"), keyed("one")), Ok(4), "the key is free again");
         let Command::RaiseEvent(same) = keyed("one") else { panic!("it is an event") };
@@ -592,11 +601,11 @@ mod tests {
         let world = World::new();
         let mut store = world.open(2);
         let large = event(&"x".repeat(1_000));
-        assert!(matches!(store.push(write("a"), large), Err(Trouble::Full { writes: 0, .. })));
+        assert!(matches!(store.push(write("a"), large), Err(QueueError::Full { writes: 0, .. })));
         for _ in 0..2 {
             store.push(write("a"), event("one")).expect("there is room");
         }
-        assert!(matches!(store.push(write("a"), event("one")), Err(Trouble::Full { writes: 2, .. })));
+        assert!(matches!(store.push(write("a"), event("one")), Err(QueueError::Full { writes: 2, .. })));
         assert_eq!(store.end(1, Ended::Dropped, String::new()), Ok(true));
         assert_eq!(store.push(write("a"), event("one")), Ok(3));
     }
@@ -643,7 +652,7 @@ mod tests {
         assert_eq!(standings(&store), [WriteStatus::Undecided]);
         let mut store = world.reopen(store);
         assert_eq!(standings(&store), [WriteStatus::Undecided]);
-        store.keep_doubts().expect("the disk works");
+        store.persist_unknown_outcomes().expect("the disk works");
         world.clock.jump_wall(Duration::from_secs(1_000_001));
         assert_eq!(standings(&store), [WriteStatus::Undecided], "the clock has reached the attempt");
     }
@@ -656,7 +665,7 @@ mod tests {
             store.push(write(instance), event(name)).expect("there is room");
         }
         assert_eq!(next(&mut store).as_deref(), Some("a one"));
-        let mut store = world.reopen_unheard(store);
+        let mut store = world.reopen_unconfirmed(store);
         assert_eq!(next(&mut store).as_deref(), Some("b three"));
         // The seed nodes report that an hour has passed, then become unreachable.
         world.clock.jump_wall(Duration::from_secs(1_003_600));

@@ -62,7 +62,7 @@ struct Purger {
 impl Purger {
     async fn go(self) {
         loop {
-            if let Err(why) = self.look().await {
+            if let Err(why) = self.purge_due().await {
                 let (hub, partition) = (self.hub.name(), self.partition.0);
                 tracing::debug!(hub, partition, %why, "retention purge postponed");
             }
@@ -93,7 +93,7 @@ impl Purger {
     }
 
     /// Purges the instances that are due.
-    async fn look(&self) -> Result<(), Unavailable> {
+    async fn purge_due(&self) -> Result<(), Unavailable> {
         // An older node would ignore the age filter, and an unconfirmed clock may have been wrong since startup.
         if self.node.gateway().agreed().edition() < PURGE_FILTER_SINCE || !self.node.knows_time() {
             return Ok(());
@@ -109,9 +109,9 @@ impl Purger {
                 .hub
                 .query(self.partition, query::Finished { span: Timestamp::ZERO..due, after, limit: PAGE })
                 .await?;
-            let goes_on = join_all(page.iter().map(|ended| self.purge(&ended.instance, due))).await;
-            let goes_on: Vec<bool> = goes_on.into_iter().collect::<Result<_, _>>()?;
-            if page.len() < PAGE || goes_on.contains(&false) {
+            let continues = join_all(page.iter().map(|ended| self.purge(&ended.instance, due))).await;
+            let continues: Vec<bool> = continues.into_iter().collect::<Result<_, _>>()?;
+            if page.len() < PAGE || continues.contains(&false) {
                 return Ok(());
             }
             after = page.last().map(|last| (last.at, last.instance.clone()));

@@ -44,7 +44,7 @@ async fn begin_and_end(hub: &Hub, id: &str) {
 }
 
 /// Waits for an instance to exist, then completes a turn with these actions.
-async fn answer(hub: &Hub, id: &str, asked: Vec<ActionKind>) {
+async fn answer(hub: &Hub, id: &str, kinds: Vec<ActionKind>) {
     until(async || is_there(hub, id).await).await;
     let view = hub.instance(&instance(id), false).await.expect("an answer").expect("it is there");
     let route = hub.route(PartitionId(0)).expect("a partition");
@@ -56,7 +56,7 @@ async fn answer(hub: &Hub, id: &str, asked: Vec<ActionKind>) {
         turn: view.turn,
         started_at: meta.at.into(),
         delivered: view.inbox,
-        actions: (1..).zip(asked).map(|(id, kind)| Action { id, kind: Some(kind) }).collect(),
+        actions: (1..).zip(kinds).map(|(id, kind)| Action { id, kind: Some(kind) }).collect(),
         ..CompleteOrchestrationTurn::default()
     });
     assert_eq!(hub.ask(&instance(id), command).await, Ok(Reply::Done));
@@ -80,7 +80,7 @@ async fn finished_instances_are_purged_on_expiry_but_not_on_a_clock_jump() {
     join_all(old.iter().map(|id| begin_and_end(&first.hub, id))).await;
     begin(&first.hub, "open").await;
     clock.jump(2 * HOUR);
-    first.look().await.expect("it is led");
+    first.purge_due().await.expect("it is led");
     assert_eq!(first.hub.metrics().expired.get(), 0);
     first.node.stop().await.expect("an orderly stop");
     drop(first);
@@ -101,29 +101,30 @@ async fn finished_instances_are_purged_on_expiry_but_not_on_a_clock_jump() {
 async fn child_is_retained_while_a_rewind_of_its_parent_may_need_it() {
     let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), Ahead::new()).await };
     let hub = &*purger.hub;
-    let goes = async |id: &str| until(async || purger.look().await.is_ok() && !is_there(hub, id).await).await;
+    let until_purged =
+        async |id: &str| until(async || purger.purge_due().await.is_ok() && !is_there(hub, id).await).await;
     begin(hub, "parent").await;
     answer(hub, "parent", vec![child("good")]).await;
     answer(hub, "good", end(OrchestrationStatus::Completed)).await;
     begin_and_end(hub, "later").await;
-    goes("later").await;
+    until_purged("later").await;
     assert!(is_there(hub, "good").await);
 
     answer(hub, "parent", end(OrchestrationStatus::Failed)).await;
     let rewind = Command::Rewind(Rewind { instance: "parent".to_owned(), ..Rewind::default() });
     assert_eq!(hub.ask(&instance("parent"), rewind).await, Ok(Reply::Done));
     begin_and_end(hub, "latest").await;
-    goes("latest").await;
+    until_purged("latest").await;
     assert!(is_there(hub, "good").await, "it cannot tell whether a message of the rewind is under way");
 
     answer(hub, "parent", end(OrchestrationStatus::ContinuedAsNew)).await;
     answer(hub, "parent", vec![child("bad")]).await;
     answer(hub, "bad", end(OrchestrationStatus::Failed)).await;
-    goes("good").await;
+    until_purged("good").await;
     assert!(is_there(hub, "bad").await);
 
     answer(hub, "parent", end(OrchestrationStatus::Completed)).await;
-    goes("bad").await;
+    until_purged("bad").await;
     assert!(!is_there(hub, "parent").await);
     purger.node.stop().await.expect("an orderly stop");
 }
@@ -132,21 +133,22 @@ async fn child_is_retained_while_a_rewind_of_its_parent_may_need_it() {
 async fn a_child_stays_while_a_recursive_termination_has_to_pass_through_it() {
     let purger = Purger { keep: Duration::ZERO, ..start(&SimDisk::new(1), Ahead::new()).await };
     let hub = &*purger.hub;
-    let goes = async |id: &str| until(async || purger.look().await.is_ok() && !is_there(hub, id).await).await;
+    let until_purged =
+        async |id: &str| until(async || purger.purge_due().await.is_ok() && !is_there(hub, id).await).await;
     let leaves = |id: &str, status| [vec![child(id)], end(status)].concat();
     begin(hub, "top").await;
     answer(hub, "top", vec![child("upper")]).await;
     answer(hub, "upper", leaves("lower", OrchestrationStatus::ContinuedAsNew)).await;
     answer(hub, "upper", end(OrchestrationStatus::Completed)).await;
     answer(hub, "lower", leaves("leaf", OrchestrationStatus::Completed)).await;
-    let has_heard = |top: Option<InstanceView>| top.is_some_and(|top| top.inbox > 0);
-    until(async || hub.instance(&instance("top"), false).await.is_ok_and(has_heard)).await;
+    let has_received = |top: Option<InstanceView>| top.is_some_and(|top| top.inbox > 0);
+    until(async || hub.instance(&instance("top"), false).await.is_ok_and(has_received)).await;
     answer(hub, "top", end(OrchestrationStatus::ContinuedAsNew)).await;
     begin_and_end(hub, "between").await;
-    goes("between").await;
+    until_purged("between").await;
     answer(hub, "top", Vec::new()).await;
     begin_and_end(hub, "later").await;
-    goes("later").await;
+    until_purged("later").await;
     assert!(is_there(hub, "upper").await && is_there(hub, "lower").await);
 
     let stop = Terminate { instance: "top".to_owned(), recursive: true, ..Terminate::default() };
@@ -154,6 +156,6 @@ async fn a_child_stays_while_a_recursive_termination_has_to_pass_through_it() {
     answer(hub, "top", end(OrchestrationStatus::Terminated)).await;
     let has_ended = |leaf: Option<InstanceView>| leaf.is_some_and(|leaf| leaf.completed.is_some());
     until(async || hub.instance(&instance("leaf"), false).await.is_ok_and(has_ended)).await;
-    goes("leaf").await;
+    until_purged("leaf").await;
     purger.node.stop().await.expect("an orderly stop");
 }

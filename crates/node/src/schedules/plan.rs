@@ -108,7 +108,7 @@ pub fn fire(view: &ScheduleView, previous: Previous, now: Timestamp) -> Option<F
 }
 
 /// Whether the command drops missed ticks because they exceed the catch-up limit.
-pub fn gives_up(spec: &Spec, command: &FireSchedule) -> bool {
+pub fn drops_missed_ticks(spec: &Spec, command: &FireSchedule) -> bool {
     // One skip may be due to an overlap with the previous run instead.
     let held = u32::from(command.run.is_none());
     CatchUp::try_from(spec.catch_up) == Ok(CatchUp::All) && command.skipped > held
@@ -268,14 +268,14 @@ mod tests {
 
     /// Fires until no tick is due. Returns the numbers of ticks run and dropped.
     fn made_up(mut view: ScheduleView, now: i64) -> (usize, u64) {
-        let (mut runs, mut given_up) = (0, 0);
+        let (mut runs, mut aborted) = (0, 0);
         while let Some(command) = fire(&view, OVER, at(now)) {
-            assert_eq!(gives_up(&view.spec, &command), command.skipped > 0);
+            assert_eq!(drops_missed_ticks(&view.spec, &command), command.skipped > 0);
             runs += usize::from(command.run.is_some());
-            given_up += u64::from(command.skipped);
+            aborted += u64::from(command.skipped);
             view.next = command.next.map(Timestamp::from);
         }
-        (runs, given_up)
+        (runs, aborted)
     }
 
     #[test]
@@ -304,7 +304,7 @@ mod tests {
             |ended, now| planned(&view(CatchUp::Skip, Overlap::Wait, 60), Previous::Ended(at(ended)), now);
         assert_eq!(waited(110, 111), Some((Some(60), 0, Some(120))));
         assert_eq!(waited(230, 231), Some((Some(180), 2, Some(240))), "the last one alone");
-        assert_eq!(waited(65, 111), Some((None, 1, Some(120))), "nobody was there when it ended");
+        assert_eq!(waited(65, 111), Some((None, 1, Some(120))), "no leader ran when it ended");
     }
 
     #[test]

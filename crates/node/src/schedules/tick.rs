@@ -26,7 +26,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(30);
 /// The retry delay after an unsuccessful attempt.
 pub(super) const AGAIN: Duration = Duration::from_secs(1);
 /// How long a tick's missing run is assumed to be in flight, if a manual run has started since.
-const ON_ITS_WAY: Duration = Duration::from_secs(30);
+const IN_FLIGHT_GRACE: Duration = Duration::from_secs(30);
 /// A run is reread after this long without a completion notice, because unlike a client a schedule has no deadline.
 const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
 
@@ -58,8 +58,8 @@ struct OpenRun {
 
 impl Ticks {
     pub(super) fn new(node: Arc<Node>, hub: Arc<Hub>) -> Self {
-        let asking = (0..hub.partitions()).map(|_| Semaphore::new(ASKING_MAX)).collect();
-        Self { node, hub, asking }
+        let permits = (0..hub.partitions()).map(|_| Semaphore::new(ASKING_MAX)).collect();
+        Self { node, hub, asking: permits }
     }
 
     pub(super) fn now(&self) -> Timestamp {
@@ -140,7 +140,7 @@ impl Ticks {
         view: &ScheduleView,
         command: FireSchedule,
     ) -> Result<Attempt, Unavailable> {
-        if plan::gives_up(&view.spec, &command) {
+        if plan::drops_missed_ticks(&view.spec, &command) {
             let (hub, schedule, ticks) = (self.hub.name(), &view.name, command.skipped);
             let code = codes::TICKS_GIVEN_UP.id;
             tracing::warn!(code, hub, schedule, ticks, "skipping missed schedule ticks");
@@ -167,8 +167,8 @@ impl Ticks {
         let runs: BTreeSet<&String> = of_tick.iter().chain([&view.last_instance]).collect();
         for name in runs {
             let Ok(instance) = InstanceId::parse(name) else { continue };
-            let is_recent = |sent| view.as_of.unwrap_or(self.now()).since(sent) < ON_ITS_WAY;
-            let is_on_its_way = if *name == view.last_instance {
+            let is_recent = |sent| view.as_of.unwrap_or(self.now()).since(sent) < IN_FLIGHT_GRACE;
+            let is_in_flight = if *name == view.last_instance {
                 !has_last_arrived
             } else {
                 view.fired.is_some_and(is_recent)
@@ -176,7 +176,7 @@ impl Ticks {
             let partition = instance.partition(self.hub.partitions());
             match self.in_turn(partition, || self.hub.instance(&instance, false)).await? {
                 Some(run) if run.status.is_terminal() => ended = ended.max(run.completed.unwrap_or(ended)),
-                None if !is_on_its_way => {}
+                None if !is_in_flight => {}
                 run => return Ok(Err(OpenRun { instance, is_seen: run.is_some() })),
             }
         }
@@ -188,8 +188,8 @@ impl Ticks {
         partition: PartitionId,
         ask: impl FnOnce() -> Asked,
     ) -> Result<T, Unavailable> {
-        let asking = usize::try_from(partition.0).ok().and_then(|index| self.asking.get(index));
-        let _turn = asking.ok_or(Unavailable::NotLeading)?.acquire().await;
+        let permits = usize::try_from(partition.0).ok().and_then(|index| self.asking.get(index));
+        let _turn = permits.ok_or(Unavailable::NotLeading)?.acquire().await;
         // Boxed, to keep the many futures that wait for a permit small.
         Box::pin(ask()).await
     }

@@ -45,7 +45,7 @@ async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
             Some(moved) => moved.into_iter().for_each(|(name, next)| ticker.on_moved(name, next)),
             None => ticker = Ticker::new(&ticks, partition),
         }
-        if ticker.look().await.is_err() {
+        if ticker.process_due().await.is_err() {
             tokio::time::sleep(AGAIN).await;
         }
         tokio::select! {
@@ -53,7 +53,7 @@ async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
             // Polled first, because on a busy ticker another branch is always ready.
             () = forget_ended(&mut ticker.tasks) => {}
             () = moves.until_some() => {}
-            () = ticks.until(ticker.look_at) => {}
+            () = ticks.until(ticker.next_check) => {}
         }
     }
 }
@@ -72,15 +72,15 @@ struct Ticker<'a> {
     /// Tick and name of the last schedule that was found due.
     passed: Option<(Timestamp, String)>,
     /// A lower bound on the ticks after `passed`; `None` if there are none.
-    look_at: Option<Timestamp>,
+    next_check: Option<Timestamp>,
     tasks: JoinSet<()>,
     by_name: BTreeMap<String, AbortHandle>,
 }
 
 impl<'a> Ticker<'a> {
     fn new(ticks: &'a Arc<Ticks>, partition: PartitionId) -> Self {
-        let look_at = Some(Timestamp::ZERO);
-        Self { ticks, partition, passed: None, look_at, tasks: JoinSet::new(), by_name: BTreeMap::new() }
+        let next_check = Some(Timestamp::ZERO);
+        Self { ticks, partition, passed: None, next_check, tasks: JoinSet::new(), by_name: BTreeMap::new() }
     }
 
     fn on_moved(&mut self, name: String, next: Option<Timestamp>) {
@@ -91,23 +91,23 @@ impl<'a> Ticker<'a> {
         if self.passed.as_ref().is_some_and(|(passed, _)| next <= *passed) {
             self.begin(name);
         } else {
-            self.look_at = Some(self.look_at.map_or(next, |at| at.min(next)));
+            self.next_check = Some(self.next_check.map_or(next, |at| at.min(next)));
         }
     }
 
     /// Advances `passed` over all due ticks.
-    async fn look(&mut self) -> Result<(), Unavailable> {
+    async fn process_due(&mut self) -> Result<(), Unavailable> {
         let (now, mut limit) = (self.ticks.now(), PAGE_MIN);
-        while self.look_at.is_some_and(|at| at <= now) {
+        while self.next_check.is_some_and(|at| at <= now) {
             let page = self
                 .ticks
                 .hub
                 .query(self.partition, query::DueSchedules { after: self.passed.clone(), limit })
                 .await?;
-            self.look_at.take_if(|_| page.len() < limit);
+            self.next_check.take_if(|_| page.len() < limit);
             for (tick, name) in page.into_iter().filter_map(|view| Some((view.next?, view.name))) {
                 if tick > now {
-                    self.look_at = Some(tick);
+                    self.next_check = Some(tick);
                     break;
                 }
                 self.begin(name.clone());

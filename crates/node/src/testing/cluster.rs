@@ -19,7 +19,7 @@ use crate::cluster::Place;
 use crate::{Hub, Node, Platform, StartError};
 
 /// The timeout for any condition that a test waits for.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A full mesh of the running nodes.
 #[derive(Debug)]
@@ -203,19 +203,19 @@ impl Member {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, settled).await.expect("members come to what is wanted");
+        tokio::time::timeout(TIMEOUT, settled).await.expect("membership converges");
     }
 }
 
 /// Waits until a condition holds.
-pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
-    let comes = async {
-        let mut often = tokio::time::interval(Duration::from_millis(10));
-        while !is_so().await {
-            often.tick().await;
+pub async fn until(mut predicate: impl AsyncFnMut() -> bool) {
+    let reached = async {
+        let mut ticker = tokio::time::interval(Duration::from_millis(10));
+        while !predicate().await {
+            ticker.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, comes).await.expect("it comes to that");
+    tokio::time::timeout(TIMEOUT, reached).await.expect("the condition is reached");
 }
 
 pub async fn begin(hub: &Hub, id: &str) -> Reply {

@@ -213,11 +213,11 @@ impl Node {
         if started.is_none() {
             let options = log_writer::options(SEGMENT_BYTES, &*self.platform.entropy);
             let (wal, _) = Wal::open(self.disk_of(hub), &self.config.node.data_dir.join("log"), options)?;
-            let (log, calm) = (SharedLog::default(), self.platform.calm);
+            let (log, on_idle) = (SharedLog::default(), self.platform.calm);
             // The node's WAL metrics describe its disk, and decide whether it may lead other hubs.
             log.open(wal, LogMetrics::default(), Arc::clone(&self.platform.clock));
             let writer = log.clone();
-            let thread = super::threads::begin("outlast-mem-log", move || log_writer::run(&writer, calm));
+            let thread = super::threads::begin("outlast-mem-log", move || log_writer::run(&writer, on_idle));
             lock(&self.threads).push(thread.map_err(failed)?);
             *started = Some(log);
         }

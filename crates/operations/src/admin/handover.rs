@@ -149,9 +149,10 @@ pub fn check_site_eligible(status: &LeaseStatus, party: Party<'_>) -> Assessment
     let (there, elsewhere): (Vec<_>, Vec<_>) =
         of_hub.partition(|placement| placement.replicas.iter().any(|replica| ids.contains(&replica.node)));
     let answers = |node: NodeId| ids.contains(&node) && status.up.contains(&node);
-    let unheard = there.iter().filter(|it| !it.replicas.iter().any(|replica| answers(replica.node))).count();
-    if unheard > 0 && !ids.is_disjoint(&status.up) {
-        plan.blockers.push(Blocker::ReplicasUnreachable { site: site.clone(), partitions: unheard });
+    let unreachable =
+        there.iter().filter(|it| !it.replicas.iter().any(|replica| answers(replica.node))).count();
+    if unreachable > 0 && !ids.is_disjoint(&status.up) {
+        plan.blockers.push(Blocker::ReplicasUnreachable { site: site.clone(), partitions: unreachable });
     }
     if there.is_empty() {
         plan.blockers.push(Blocker::NoReplicas(site));
@@ -164,8 +165,8 @@ pub fn check_site_eligible(status: &LeaseStatus, party: Party<'_>) -> Assessment
 }
 
 /// Adds the blockers and notes that follow from the partitions' reports.
-pub fn check_partitions(prospect: &Preflight, site: &str, plan: &mut Assessment) {
-    let Preflight { untaken, has_workers, activities, behind, silent, partial } = prospect;
+pub fn check_partitions(preflight: &Preflight, site: &str, plan: &mut Assessment) {
+    let Preflight { untaken, has_workers, activities, behind, silent, partial } = preflight;
     if !silent.is_empty() {
         let list: Vec<String> = silent.iter().map(ToString::to_string).collect();
         plan.blockers.push(Blocker::PartitionsUnresponsive(list.join(", ")));

@@ -265,6 +265,6 @@ mod tests {
         lease.unowned_since = Some(Timestamp::ZERO.into());
         assert_eq!(health(&lease), Some(Health::Error));
         lease.policy.set_ownership(Ownership::EverySite);
-        assert_eq!(health(&lease), None, "workers of every site go on");
+        assert_eq!(health(&lease), None, "workers of every site continue");
     }
 }

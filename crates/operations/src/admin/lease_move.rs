@@ -38,7 +38,7 @@ pub fn move_lease<'a>(
 }
 
 async fn read_status(node: &Node, hub: &str) -> Result<LeaseStatus, LeaseError> {
-    Ok(node.sight_of_lease(hub).await?.ok_or_else(|| HubError::NotFound(hub.to_owned()))?)
+    Ok(node.read_lease_status(hub).await?.ok_or_else(|| HubError::NotFound(hub.to_owned()))?)
 }
 
 async fn choose_site(
@@ -76,10 +76,10 @@ async fn move_from(
     let mut found = handover::check_site_eligible(&status, party);
     // Skip querying the partitions if the move is already blocked or is forced.
     let preflight = if found.blockers.is_empty() && new.mode != MoveMode::Forced {
-        let prospect = node.prospect(&node.known_hub(hub).await?, &status.layout, party).await;
+        let prospect = node.handover_preflight(&node.known_hub(hub).await?, &status.layout, party).await;
         handover::check_partitions(&prospect, &describe_owner(party), &mut found);
         let (_, changes) = node.catalog().lease_and_changes(HubId(status.lease.hub)).await?;
-        Some(lease_views::prospect(&prospect, &changes))
+        Some(lease_views::handover_preflight(&prospect, &changes))
     } else {
         None
     };

@@ -37,8 +37,8 @@ pub fn merge_policy(
 ) -> Result<LeasePolicy, AdminError> {
     let pause = |text: String| parse_span("failover_paused_for", &text, PAUSE_MAX);
     let pause = new.failover_paused_for.map(pause).transpose()?;
-    let silence = |text: String| parse_span("silence_max", &text, SILENCE_MAX);
-    let silence = new.failure_timeout.map(silence).transpose()?;
+    let failure_timeout = |text: String| parse_span("silence_max", &text, SILENCE_MAX);
+    let failure_timeout = new.failure_timeout.map(failure_timeout).transpose()?;
     let ownership = new.ownership.map(|ownership| match ownership {
         HubOwnership::OneSite => Ownership::OneSite.into(),
         HubOwnership::EverySite => Ownership::EverySite.into(),
@@ -74,8 +74,9 @@ pub fn merge_policy(
         fail_back,
         other_apps: other_apps.unwrap_or(before.other_apps),
         drained: changed(before.drained, new.drain, new.resume.as_ref()),
-        silence_ms: silence
-            .map_or(before.silence_ms, |silence| u32::try_from(silence.as_millis()).unwrap_or(u32::MAX)),
+        silence_ms: failure_timeout.map_or(before.silence_ms, |failure_timeout| {
+            u32::try_from(failure_timeout.as_millis()).unwrap_or(u32::MAX)
+        }),
     })
 }
 
@@ -146,7 +147,7 @@ fn changed<T: Ord>(mut list: Vec<T>, more: Option<T>, less: Option<&T>) -> Vec<T
 /// Where activities run, by name.
 pub fn places(policy: &LeasePolicy) -> BTreeMap<String, String> {
     let names = policy.elsewhere.iter().chain(policy.activities.iter().map(|place| &place.activity));
-    let told = |name: &String| {
+    let describe = |name: &String| {
         let place = match policy.place_of(name) {
             (PlaceRule::Owner, _) => "owner".to_owned(),
             (PlaceRule::PreferOwner, _) => "prefer-owner".to_owned(),
@@ -155,7 +156,7 @@ pub fn places(policy: &LeasePolicy) -> BTreeMap<String, String> {
         };
         (name.clone(), place)
     };
-    names.map(told).collect()
+    names.map(describe).collect()
 }
 
 fn read_place(activity: &str, text: &str) -> Result<ActivityPlace, AdminError> {

@@ -115,7 +115,7 @@ fn unsettled(write: &catalog::UnknownWrite) -> UnknownWrite {
 }
 
 /// Converts a preflight result. `changes` supplies the downtime of the last handover.
-pub(super) fn prospect(prospect: &Preflight, changes: &[LeaseChange]) -> MovePreflight {
+pub(super) fn handover_preflight(prospect: &Preflight, changes: &[LeaseChange]) -> MovePreflight {
     let by_hand = |change: &&LeaseChange| {
         use LeaseCause::{FailBack, HandOver, Release, TakeOver};
         matches!(change.cause(), HandOver | TakeOver | Release | FailBack)

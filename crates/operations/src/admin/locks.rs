@@ -55,11 +55,11 @@ pub(super) fn describe(summary: LockSummary, hub: &str) -> Vec<(&'static Code, S
 /// Checks a hub's locks. An issue counts only if a second scan confirms it.
 pub async fn check(hub: &Hub, now: Timestamp) -> Result<LockSummary, Unavailable> {
     let locks = held_long(hub, now).await?;
-    let mut asked = Vec::new();
+    let mut requests = Vec::new();
     for holder in holders(&locks) {
-        asked.push(async move { hub.is_orphaned(holder).await.map(|is_over| is_over.then_some(holder)) });
+        requests.push(async move { hub.is_orphaned(holder).await.map(|is_over| is_over.then_some(holder)) });
     }
-    let over = futures_util::future::try_join_all(asked).await?;
+    let over = futures_util::future::try_join_all(requests).await?;
     let over: Vec<&Section> = over.into_iter().flatten().collect();
     if over.is_empty() && waits::circle(&locks).is_empty() {
         return Ok(HEALTHY);

@@ -91,12 +91,12 @@ async fn plan_hub<C: PlanContext>(
     (name, wanted): (&String, &HubSpec),
 ) -> Result<Vec<Step>, C::Error> {
     let known = layout.hubs.iter().find(|hub| hub.name == *name);
-    let is_there = known.is_some_and(|hub| hub.deleted.is_none());
+    let exists = known.is_some_and(|hub| hub.deleted.is_none());
     if wanted.deleted {
         let danger =
             Some("the hub's work stops; it can be undeleted until it is permanently removed".to_owned());
         let delete = Command::DeleteHub(DeleteHub { name: name.clone() });
-        return Ok(is_there
+        return Ok(exists
             .then(|| step(("delete-hub", name), String::new(), danger, delete))
             .into_iter()
             .collect());
@@ -104,9 +104,9 @@ async fn plan_hub<C: PlanContext>(
     let Some(known) = known else { return Ok(vec![create(context, layout, (name, wanted)).await?]) };
     check_immutable(known, wanted)?;
     let mut steps = Vec::new();
-    if !is_there || wanted.lease.is_some() {
+    if !exists || wanted.lease.is_some() {
         let mut status = context.lease_status(name.clone()).await?;
-        steps.extend((!is_there).then(|| undelete(name, &mut status)));
+        steps.extend((!exists).then(|| undelete(name, &mut status)));
         if let Some(wanted) = &wanted.lease {
             steps.extend(plan_lease(context.now(), layout, (name, &status.lease), wanted)?);
         }
@@ -126,7 +126,7 @@ async fn plan_hub<C: PlanContext>(
 /// Also updates the lease to its state after the step.
 fn undelete(name: &str, status: &mut LeaseStatus) -> Step {
     let (drained, mut detail) = (status.drained_for_undelete(), String::new());
-    if let Some(lease) = status.lease.kept_from(&drained) {
+    if let Some(lease) = status.lease.with_drained_sites(&drained) {
         (status.lease, detail) = (lease, format!("drained sites: {}", drained.join(", ")));
     }
     let undelete = Command::UndeleteHub(UndeleteHub { name: name.to_owned(), drained });
@@ -362,8 +362,8 @@ pub fn summarize(layout: &Layout, wanted: &Specification, steps: &[Step]) -> Cha
     let changes = steps.iter().map(|(change, _)| change.clone()).collect::<Vec<_>>();
     let all = serde_json::json!([layout.cluster_settings.version, changes, wanted]).to_string();
     let name: String = blake3::hash(all.as_bytes()).to_hex().chars().take(NAME_DIGITS).collect();
-    let is_there = |hub: &&HubView| hub.deleted.is_none();
-    let unnamed = layout.hubs.iter().filter(is_there).map(|hub| hub.name.clone());
+    let exists = |hub: &&HubView| hub.deleted.is_none();
+    let unnamed = layout.hubs.iter().filter(exists).map(|hub| hub.name.clone());
     ChangePlan {
         schema: SCHEMA,
         plan: name,

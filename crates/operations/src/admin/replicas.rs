@@ -41,10 +41,10 @@ pub fn plan_rebuild(layout: &Layout, hub: &str, number: u32, on: &str) -> Result
     let few =
         || ReplicaChangeRejected("fewer than two other replicas would remain to rebuild from".to_owned());
     let command = without(placement, replica.replica).ok_or_else(few)?;
-    let heard = command.nodes.iter().filter(|node| layout.absent.bars(NodeId(**node)).is_none()).count();
-    if heard * 2 <= command.nodes.len() {
+    let reachable = command.nodes.iter().filter(|node| layout.absent.bars(NodeId(**node)).is_none()).count();
+    if reachable * 2 <= command.nodes.len() {
         return Err(ReplicaChangeRejected(format!(
-            "the replica is needed for quorum: only {heard} of the {} others are reachable and have free space",
+            "the replica is needed for quorum: only {reachable} of the {} others are reachable and have free space",
             command.nodes.len()
         )));
     }
@@ -117,9 +117,9 @@ fn nodes_after_add(
             "{name} is a witness: a partition can have at most one, and needs a full replica"
         ));
     }
-    let told = |nodes: &[NodeId]| warnings(&layout.nodes, nodes, Requirements::of(hub));
-    let known = told(&before);
-    match told(&after).into_iter().find(|warning| !known.iter().any(|old| is_no_worse(warning, old))) {
+    let warnings_of = |nodes: &[NodeId]| warnings(&layout.nodes, nodes, Requirements::of(hub));
+    let known = warnings_of(&before);
+    match warnings_of(&after).into_iter().find(|warning| !known.iter().any(|old| is_no_worse(warning, old))) {
         Some(weaker) => Err(format!("fault tolerance would drop: {weaker}")),
         None => Ok(after.into_iter().map(|node| node.0).collect()),
     }

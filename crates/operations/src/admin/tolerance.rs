@@ -6,7 +6,7 @@ use api::{
     ClusterPlan, DomainImpact, DomainLoss, HubTolerance, LevelTolerance, PlannedMove, SCHEMA, StuckReplica,
 };
 use engine::catalog::placement::{
-    Blocked, FaultTolerance, GroupTolerance, Move, Requirements, Why, next_moves, warnings,
+    Blocked, FaultTolerance, GroupTolerance, Move, MoveCause, Requirements, next_moves, warnings,
 };
 use engine::catalog::{CATALOG, PlacementView};
 use engine::id::{HubId, NodeId};
@@ -138,19 +138,19 @@ fn unmet_goals(layout: &Layout) -> Vec<String> {
     if layout.nodes.is_empty() {
         return vec!["single-node deployment: all work stops while this node is down".to_owned()];
     }
-    let mut told: BTreeMap<String, usize> = BTreeMap::new();
+    let mut reported: BTreeMap<String, usize> = BTreeMap::new();
     for placement in &layout.placements {
         let Some(hub) = layout.hubs.iter().find(|hub| hub.id == placement.hub) else { continue };
         let on: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
         for warning in warnings(&layout.nodes, &on, Requirements::of(hub)) {
-            *told.entry(format!("hub {}: {warning}", hub.name)).or_default() += 1;
+            *reported.entry(format!("hub {}: {warning}", hub.name)).or_default() += 1;
         }
     }
     let times = |(text, count): (String, usize)| match count {
         1 => text,
         more => format!("{text} ({more} partitions)"),
     };
-    told.into_iter().map(times).collect()
+    reported.into_iter().map(times).collect()
 }
 
 fn planned(layout: &Layout, step: &Move) -> PlannedMove {
@@ -159,11 +159,11 @@ fn planned(layout: &Layout, step: &Move) -> PlannedMove {
         partition: step.partition.0,
         nodes: step.nodes.iter().map(|node| node.0).collect(),
         why: match step.why {
-            Why::Leaves => "leaves",
-            Why::Missing => "missing",
-            Why::TooMany => "too_many",
-            Why::Spread => "spread",
-            Why::Balance => "balance",
+            MoveCause::Leaves => "leaves",
+            MoveCause::Missing => "missing",
+            MoveCause::TooMany => "too_many",
+            MoveCause::Spread => "spread",
+            MoveCause::Balance => "balance",
         }
         .to_owned(),
     }

@@ -45,12 +45,12 @@ const DEGRADED: [(&codes::Code, &str, &str); 3] = [
 
 /// Derives the impact of the warnings.
 pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
-    let is_told = |code: &codes::Code| warnings.iter().any(|warning| warning.code == code.id);
-    let now = DEGRADED.into_iter().filter(|(code, ..)| is_told(code));
-    now.map(|(code, stops, goes_on)| Degraded {
+    let is_reported = |code: &codes::Code| warnings.iter().any(|warning| warning.code == code.id);
+    let now = DEGRADED.into_iter().filter(|(code, ..)| is_reported(code));
+    now.map(|(code, stops, available)| Degraded {
         because: code.id.to_owned(),
         stops: stops.to_owned(),
-        goes_on: goes_on.to_owned(),
+        goes_on: available.to_owned(),
     })
     .collect()
 }
@@ -59,7 +59,7 @@ pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
 pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
     let HubDiagnosis { name, report, .. } = diagnosis;
     let untaken = largest(report.untaken.clone(), |queue| queue.waiting, |queue| no_worker(name, queue));
-    let returned = largest(report.abandoned.clone(), |work| work.items, |work| given_back(name, work));
+    let returned = largest(report.abandoned.clone(), |work| work.items, |work| abandoned_items(name, work));
     untaken.into_iter().chain(returned).chain(super::workers::warnings(diagnosis)).collect()
 }
 
@@ -91,7 +91,7 @@ fn no_worker(hub: &str, queue: &Queue) -> Warning {
     warning(&codes::NO_WORKER, format!("hub {hub}: no worker handles {what}"))
 }
 
-fn given_back(hub: &str, returned: &AbandonedItem) -> Warning {
+fn abandoned_items(hub: &str, returned: &AbandonedItem) -> Warning {
     let AbandonedItem { kind, name, version, items, most } = returned;
     let what = work_of(*items, *kind, name, version);
     let detail = format!("hub {hub}: workers abandoned {what}, up to {most} times");
@@ -130,8 +130,8 @@ pub fn stuck_entities(hub: &api::Hub) -> Option<Warning> {
 
 /// Warns about locks that will never be released.
 pub fn of_locks(hub: &api::Hub) -> Vec<Warning> {
-    let told = locks::describe(hub.locks, &hub.name).into_iter();
-    told.map(|(code, detail)| warning(code, format!("hub {}: {detail}", hub.name))).collect()
+    let warnings = locks::describe(hub.locks, &hub.name).into_iter();
+    warnings.map(|(code, detail)| warning(code, format!("hub {}: {detail}", hub.name))).collect()
 }
 
 /// Warns about a failed owner, `every_site` ownership and drained sites.
@@ -158,11 +158,11 @@ pub fn unknown_hubs(config: &Config, hubs: &[HubView]) -> Vec<Warning> {
     unknown.map(|(key, name)| warning(&codes::SETTING_NAMES_NO_HUB, format!("{key} names {name}"))).collect()
 }
 
-/// Warns that the catalog is unavailable. `heard_at` is the time of the cache, or zero if there is none.
-pub fn catalog_unavailable(heard_at: Duration) -> Warning {
-    let detail = match heard_at {
+/// Warns that the catalog is unavailable. `received_at` is the time of the cache, or zero if there is none.
+pub fn catalog_unavailable(received_at: Duration) -> Warning {
+    let detail = match received_at {
         Duration::ZERO => "no hub is known yet".to_owned(),
-        heard_at => format!("hubs are shown as of {}", rfc3339::since_1970(heard_at)),
+        received_at => format!("hubs are shown as of {}", rfc3339::since_1970(received_at)),
     };
     warning(&codes::CATALOG_SILENT, detail)
 }
@@ -174,8 +174,8 @@ pub fn removed(node: &Node) -> Option<Warning> {
 }
 
 /// Warns about recovering replicas. The state persists only without a leader, and may be the cause.
-pub fn in_doubt(node: &Node) -> Option<Warning> {
-    let count = node.metrics().partitions.in_doubt.get();
+pub fn recovering_warning(node: &Node) -> Option<Warning> {
+    let count = node.metrics().partitions.recovering.get();
     let detail = || format!("{count} replicas on this node are recovering: their votes need a larger quorum");
     (count > 0).then(|| warning(&codes::REPLICA_IN_DOUBT, detail()))
 }
@@ -266,15 +266,15 @@ fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
 
 /// Warns about a broken write queue and queued writes with an unknown outcome.
 pub fn of_queue(queued: &Queued) -> Vec<Warning> {
-    let broken = queued.trouble().map(|trouble| warning(&codes::QUEUE_BROKEN, trouble.to_string()));
+    let broken = queued.fault().map(|error| warning(&codes::QUEUE_BROKEN, error.to_string()));
     let numbers: Vec<String> = queued.undecided().iter().map(ToString::to_string).collect();
-    let told = || {
+    let to_warning = || {
         warning(
             &codes::QUEUED_UNDECIDED,
             format!("queued writes with an unknown outcome on this node: {}", numbers.join(", ")),
         )
     };
-    broken.into_iter().chain((!numbers.is_empty()).then(told)).collect()
+    broken.into_iter().chain((!numbers.is_empty()).then(to_warning)).collect()
 }
 
 /// A notice that names the hubs without backup. It does not affect health.
@@ -301,15 +301,15 @@ mod tests {
 
     #[test]
     fn names_with_most_work_are_listed_and_the_rest_counted() {
-        let told = |names| {
+        let warnings_of = |names| {
             largest(
                 (1..=names).collect(),
                 |items| *items,
                 |items| warning(&codes::NO_WORKER, items.to_string()),
             )
         };
-        assert_eq!(told(NAMES_MAX)[NAMES_MAX - 1].detail, "1");
-        let many = told(NAMES_MAX + 3);
+        assert_eq!(warnings_of(NAMES_MAX)[NAMES_MAX - 1].detail, "1");
+        let many = warnings_of(NAMES_MAX + 3);
         assert_eq!(many.len(), NAMES_MAX);
         assert_eq!(many[NAMES_MAX - 1].detail, "4; also affects 6 more with other names or versions");
     }
@@ -329,8 +329,8 @@ mod tests {
     #[test]
     fn starting_node_reports_that_hubs_and_seed_nodes_are_unknown() {
         assert_eq!(catalog_unavailable(Duration::ZERO).detail, "no hub is known yet");
-        let heard = catalog_unavailable(Duration::from_secs(1_700_000_000)).detail;
-        assert_eq!(heard, "hubs are shown as of 2023-11-14T22:13:20.000Z");
+        let detail = catalog_unavailable(Duration::from_secs(1_700_000_000)).detail;
+        assert_eq!(detail, "hubs are shown as of 2023-11-14T22:13:20.000Z");
         assert_eq!(without_seeds(&(vec![], 0)).detail, "the seed nodes are not known yet");
         let missing = vec!["n2".to_owned(), "n3".to_owned()];
         assert_eq!(without_seeds(&(missing, 3)).detail, "of 3 seed nodes, these are unreachable: n2, n3");
@@ -350,15 +350,15 @@ mod tests {
             oidc_grants: Vec::new(),
         };
         assert_eq!(ending(&made_for(90), day(75)), None);
-        let told = ending(&made_for(90), day(80)).expect("it is soon");
-        assert_eq!((told.code.as_str(), told.detail.as_str()), ("OL-4023", "shop expires in 10 days"));
+        let warning = ending(&made_for(90), day(80)).expect("it is soon");
+        assert_eq!((warning.code.as_str(), warning.detail.as_str()), ("OL-4023", "shop expires in 10 days"));
         assert_eq!((ending(&made_for(90), day(91)), ending(&made_for(1), day(0))), (None, None));
     }
 
     #[test]
     fn unresponsive_node_warning_describes_replica_replacement() {
         let minutes = |count: u64| Duration::from_secs(60 * count);
-        let told = |replaced_at: Option<Duration>| {
+        let warnings_of = |replaced_at: Option<Duration>| {
             let absence = Absence { since: minutes(7), replaced_at };
             let absent =
                 Absent { at: minutes(10), nodes: [(NodeId(2), absence)].into(), ..Absent::default() };
@@ -368,15 +368,15 @@ mod tests {
             warnings[0].detail.clone()
         };
         assert_eq!(
-            told(Some(minutes(17))),
+            warnings_of(Some(minutes(17))),
             "n2 unresponsive for 3 min, its replicas will be replaced in 7 min"
         );
         assert_eq!(
-            told(Some(minutes(9))),
+            warnings_of(Some(minutes(9))),
             "n2 unresponsive for 3 min, its replicas are being replaced where another node is available"
         );
         assert!(
-            told(None).ends_with(
+            warnings_of(None).ends_with(
                 "its replicas are not replaced, because at least half of all nodes are unresponsive"
             )
         );
@@ -385,20 +385,20 @@ mod tests {
     #[test]
     fn every_site_hub_gets_no_missing_owner_warning() {
         let mut lease = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..Lease::default() };
-        let told =
+        let warnings_of =
             |lease: &Lease| of_ownership("orders", lease).into_iter().map(|it| it.code).collect::<Vec<_>>();
-        assert_eq!(told(&lease), [codes::LEASE_UNOWNED.id]);
+        assert_eq!(warnings_of(&lease), [codes::LEASE_UNOWNED.id]);
         lease.policy.set_ownership(Ownership::EverySite);
-        assert_eq!(told(&lease), [codes::OWNED_BY_EVERY_SITE.id]);
+        assert_eq!(warnings_of(&lease), [codes::OWNED_BY_EVERY_SITE.id]);
     }
 
     #[test]
     fn setting_for_an_unknown_hub_causes_a_warning() {
         let file = "hubs.retention = ['Orders=forever', 'orders=2d', '*=1h']\nevents.hubs = ['*', 'ordres']";
         let loaded = Loader::new(Profile::Serve).file("o.toml", file).load().expect("it loads");
-        let told: Vec<String> =
+        let warnings: Vec<String> =
             unknown_hubs(&loaded.config, &layout().hubs).into_iter().map(|it| it.detail).collect();
-        assert_eq!(told, ["hubs.retention names Orders", "events.hubs names ordres"]);
+        assert_eq!(warnings, ["hubs.retention names Orders", "events.hubs names ordres"]);
         assert_eq!(unknown_hubs(&loaded.config, &[]), []);
     }
 }

@@ -30,7 +30,7 @@ const PAGE_COLLECTIONS: u32 = 200;
 
 /// What a cut is compared with.
 #[derive(Debug)]
-pub enum Against {
+pub enum DiffTarget {
     /// The current state of the hub with this name.
     Live(String),
     /// Another cut.
@@ -359,15 +359,15 @@ impl BackupService {
     pub fn diff<'a>(
         &'a self,
         selector: &'a Selector,
-        against: Against,
+        against: DiffTarget,
         samples: usize,
         meter: Arc<Meter>,
     ) -> BoxFuture<'a, Result<BackupDiff, OperationError>> {
         Box::pin(async move {
             let (point, scratch) = (Box::pin(self.restore_point(selector)).await?, self.scratch());
             let (other, against_hub, second) = match against {
-                Against::Live(name) => (Other::Live(self.node.current_hub(&name).await?.1), name, None),
-                Against::Cut(selector) => {
+                DiffTarget::Live(name) => (Other::Live(self.node.current_hub(&name).await?.1), name, None),
+                DiffTarget::Cut(selector) => {
                     let second = Box::pin(self.restore_point(&selector)).await?;
                     (
                         Other::Staged(second.cut.points.iter().map(|_| self.scratch()).collect()),

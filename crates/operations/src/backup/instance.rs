@@ -21,14 +21,14 @@ use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::access::audit_event;
 use node::{Hub, Node};
-use partition::payloads::{Apart, part_of};
+use partition::payloads::{PayloadThresholds, part_of};
 use procedures::OperationError;
 use prost::Message as _;
 
 use super::{BackupService, RestorePoint, Selector, require_edition};
 
 /// How long copied values wait for the import.
-const VALUES_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
+const VALUES_TTL: Duration = Duration::from_secs(15 * 60);
 
 /// An authorized request to restore an instance or entity.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl InstanceRequest {
         self.refused(&format!("{cause} at {at}; {other_ways}"))
     }
 
-    /// Saves staging a partition in vain. The import checks again.
+    /// Avoids staging a partition needlessly. The import checks again.
     async fn check_id_is_free(&self, hub: &Hub) -> Result<(), OperationError> {
         let is_taken = match EntityId::parse(self.id.as_str()) {
             Ok(_) if self.options.replace => false,
@@ -153,7 +153,7 @@ impl InstanceRequest {
         table: &mut StagedTable,
         reference: Reference,
     ) -> Result<(), OperationError> {
-        let (apart, mut offset) = (Apart { keep: VALUES_KEPT_FOR, ..Apart::default() }, 0);
+        let (apart, mut offset) = (PayloadThresholds { keep: VALUES_TTL, ..PayloadThresholds::default() }, 0);
         for part in staged_value(table, reference)? {
             let command = part_of(reference, offset, part, apart);
             offset += command.part.len();

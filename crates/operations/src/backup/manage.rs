@@ -99,10 +99,11 @@ pub fn set_backup<'a>(
 pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBackup, OperationError>> {
     Box::pin(async move {
         let (view, hub) = node.current_hub(name).await?;
-        let asked = hub
+        let requests = hub
             .partition_ids()
             .map(|partition| tokio::time::timeout(STATUS_WAIT, hub.maintenance(partition)));
-        let partitions: Vec<_> = join_all(asked).await.into_iter().map(|status| status.ok()?.ok()).collect();
+        let partitions: Vec<_> =
+            join_all(requests).await.into_iter().map(|status| status.ok()?.ok()).collect();
         let rpo_of = |status: &Option<MaintenanceStatus>| {
             let status = status.as_ref().filter(|it| {
                 it.state.config.archive == view.backup.archive && it.state.progress.snapshot > 0

@@ -38,7 +38,7 @@ use runtime::tasks::Supervisor;
 use tokio::sync::{Semaphore, watch};
 
 pub(crate) use blocking::off_runtime;
-pub use diff::{Against, SAMPLES};
+pub use diff::{DiffTarget, SAMPLES};
 pub use freeze::Thaw;
 pub(crate) use host::JobHost;
 pub use instance::InstanceRequest;

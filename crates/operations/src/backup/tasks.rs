@@ -24,7 +24,7 @@ const RUNNING_PER_CALLER_MAX: usize = 8;
 const KEPT_MAX: usize = 128;
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 /// Also the time that an operator has to confirm a restore plan.
-const RESULT_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
+const RESULT_TTL: Duration = Duration::from_secs(15 * 60);
 /// How long a poll waits for the result.
 const POLL_WAIT: Duration = Duration::from_secs(1);
 
@@ -125,7 +125,7 @@ impl Tasks {
                 outcome = work => drop(done.send_replace(Some(outcome.map(Arc::new)))),
                 () = abandoned => return,
             }
-            sleep(RESULT_KEPT_FOR).await;
+            sleep(RESULT_TTL).await;
         };
         tasks.push_back(Task {
             info,
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(is_done(&tasks, "good", "a").await, Ok(true));
         assert_eq!(is_done(&tasks, "bad", "a").await, Err(&codes::BACKUP_DAMAGED));
         assert_eq!(is_done(&tasks, "good", "b").await, Err(&codes::BACKUP_TASK_NOT_FOUND));
-        pass(RESULT_KEPT_FOR).await;
+        pass(RESULT_TTL).await;
         assert_eq!(is_done(&tasks, "good", "a").await, Err(&codes::BACKUP_TASK_NOT_FOUND));
     }
 

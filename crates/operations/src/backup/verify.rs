@@ -24,7 +24,7 @@ use super::{BackupService, RestorePoint, Selector, is_in_use};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How often the catalog leader reads the verification records.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// A failed or first verification is attempted this many times per `backup.verify_interval`.
 const RETRIES_PER_INTERVAL: u32 = 24;
 
@@ -203,7 +203,7 @@ impl Job for Verifier {
                     Err(why) => tracing::debug!(hub = hub.name, %why, "verification is postponed"),
                 }
             }
-            let pause = LOOK_EVERY.min(service.node.config().backup.verify_interval);
+            let pause = POLL_INTERVAL.min(service.node.config().backup.verify_interval);
             let _either = tokio::time::timeout(pause, verifications.changed()).await;
             Ok(Next::Pause(Duration::ZERO))
         })

@@ -129,10 +129,10 @@ impl Cluster<'_> {
         if request.partition.is_some_and(|it| it >= hub.partitions) {
             return Err(format!("the partitions of {name:?} are 0 to {}", hub.partitions - 1));
         }
-        let is_meant = |it: &&PlacementView| {
+        let is_selected = |it: &&PlacementView| {
             it.hub == hub.id && request.partition.is_none_or(|wanted| wanted == it.partition.0)
         };
-        for placement in self.layout.placements.iter().filter(is_meant) {
+        for placement in self.layout.placements.iter().filter(is_selected) {
             for node in self.choose(kind, placement, nodes) {
                 chosen.entry(node).or_default().push(placement.partition.0);
             }

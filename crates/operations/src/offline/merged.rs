@@ -82,10 +82,11 @@ impl Merged {
         ));
         let mut changes = catalog.run(|rows| refound::merge(rows, &caches, &stored))?;
         let credentials = informed().filter_map(|it| it.credentials.clone()?.0.credentials());
-        if let Some((heard_at, cached)) = credentials.max_by_key(|(heard_at, _)| *heard_at) {
+        if let Some((received_at, cached)) = credentials.max_by_key(|(received_at, _)| *received_at) {
             changes.extend(
-                catalog
-                    .run(|rows| refound::merge_credentials(rows, &cached, Timestamp::ZERO.plus(heard_at)))?,
+                catalog.run(|rows| {
+                    refound::merge_credentials(rows, &cached, Timestamp::ZERO.plus(received_at))
+                })?,
             );
         }
         let layout = catalog.layout()?;

@@ -220,7 +220,7 @@ impl Planner<'_> {
     }
 
     fn warnings(&self, new: &Layout, jobs: &[RecoveryJob], leases: &[Lease]) -> Vec<String> {
-        let (edition, founder) = (self.old.layout.cluster_settings.edition(), &self.founder.name);
+        let (version, founder) = (self.old.layout.cluster_settings.edition(), &self.founder.name);
         let mut warnings = Vec::new();
         let mut warn = |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
         warn(
@@ -232,9 +232,9 @@ impl Planner<'_> {
             "the latest admin changes may be lost, including revocations: review `outlast credential list` afterwards",
         );
         warn(
-            edition < EDITION,
+            version < EDITION,
             &format!(
-                "the cluster version rises from {edition} to {EDITION}, which ends rollback to the previous release"
+                "the cluster version rises from {version} to {EDITION}, which ends rollback to the previous release"
             ),
         );
         warn(

@@ -62,7 +62,7 @@ async fn find_or_start(
         instance: id.as_str().to_owned(),
         execution: format!("{:.32}", execution.to_hex().as_str()),
         name: handler.orchestration.clone(),
-        input: serde_json::to_string(&receipt(job, &node.layout_heard_last())).ok(),
+        input: serde_json::to_string(&receipt(job, &node.last_known_layout())).ok(),
         tags: [(PLAN_TAG.to_owned(), job.plan.clone())].into(),
         ..StartOrchestration::default()
     };

@@ -116,7 +116,7 @@ fn stale(name: &str) -> OperationError {
 }
 
 /// Covers what an approver agrees to, and nothing that changes while the cluster merely waits.
-fn hash(job: &RecoveryJob, edition: u32) -> String {
+fn hash(job: &RecoveryJob, cluster_version: u32) -> String {
     let partitions =
         Vec::from_iter(job.partitions.iter().map(|PartitionRecovery { partition, approved, .. }| {
             (
@@ -128,7 +128,8 @@ fn hash(job: &RecoveryJob, edition: u32) -> String {
                 approved.loss,
             )
         }));
-    let facts = (job.hub, job.lineage, edition, &job.lost, &job.dead, job.accept_single_copy, partitions);
+    let facts =
+        (job.hub, job.lineage, cluster_version, &job.lost, &job.dead, job.accept_single_copy, partitions);
     format!("{:.32}", blake3::hash(format!("{facts:?}").as_bytes()).to_hex().as_str())
 }
 

@@ -105,7 +105,8 @@ fn changed(
             (!wait.eq_ignore_ascii_case("infinite")).then(|| parse_wait(wait)).transpose()?;
         if policy.quorum_loss_wait.is_some() && !change.accept_data_loss {
             return Err("a finite wait lets the cluster discard acknowledged writes; to allow that, \
-                        pass --accept-data-loss (in a file, set accept_data_loss)".to_owned());
+                        pass --accept-data-loss (in a file, set accept_data_loss)"
+                .to_owned());
         }
     }
     if let Some(handler) = &change.handler {

@@ -83,7 +83,7 @@ impl Job for Recovery {
 
 /// On the catalog leader, removes the attested nodes that placement has emptied. Returns whether none is left.
 async fn remove_dead_nodes(node: &Node, job: &RecoveryJob) -> Result<bool, Unavailable> {
-    let mut layout = node.layout_heard_last();
+    let mut layout = node.last_known_layout();
     let mut dead = layout.nodes.clone();
     dead.retain(|it| job.dead.contains(&it.id.0) && it.state == NodeState::Draining);
     if dead.is_empty() || !node.catalog().is_leader() {

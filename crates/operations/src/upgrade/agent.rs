@@ -41,8 +41,8 @@ pub(super) struct Report {
     pub(super) inspected: Option<Result<String, String>>,
 }
 
-pub(super) async fn ask(node: &Node, to: NodeId, question: Question, within: Duration) -> Option<Report> {
-    CALL.call(node.gateway(), to, &question, within).await
+pub(super) async fn ask(node: &Node, to: NodeId, query: Question, within: Duration) -> Option<Report> {
+    CALL.call(node.gateway(), to, &query, within).await
 }
 
 /// Identifies one try of an upgrade. A node does not try a binary again until this changes.

@@ -119,8 +119,8 @@ pub async fn upgrade_cluster(
 /// Checks that all nodes respond and have the same new binary, whose hash becomes the target.
 async fn inspect_binaries(node: &Node, layout: &Layout, upgrade: &mut Upgrade) -> Result<(), OperationError> {
     let ids = observe::node_ids(node, layout);
-    let question = agent::Question { binary: upgrade.binary.clone(), sha256: upgrade.target.clone() };
-    let calls: Vec<_> = ids.iter().map(|id| agent::ask(node, *id, question.clone(), INSPECT_WAIT)).collect();
+    let query = agent::Question { binary: upgrade.binary.clone(), sha256: upgrade.target.clone() };
+    let calls: Vec<_> = ids.iter().map(|id| agent::ask(node, *id, query.clone(), INSPECT_WAIT)).collect();
     for (id, report) in ids.into_iter().zip(join_all(calls).await) {
         let name = observe::member(layout, id).name;
         let report = report.ok_or_else(|| {

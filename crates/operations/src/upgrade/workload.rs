@@ -156,7 +156,7 @@ async fn add_unserved(
     }
     let lease = hub.lease().borrow().clone();
     if let Some(lease) = lease {
-        let open = node.prospect(hub, layout, lease.party()).await;
+        let open = node.handover_preflight(hub, layout, lease.party()).await;
         if !open.silent.is_empty() {
             return Err(Unavailable::NotLeading);
         }

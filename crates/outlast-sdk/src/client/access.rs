@@ -50,10 +50,10 @@ impl Access {
     /// # Errors
     /// The token contains invalid characters.
     pub fn token(text: &str) -> Result<Self, Error> {
-        let proof = AsciiMetadataValue::try_from(format!("Bearer {}", text.trim()));
-        let mut proof = proof.map_err(|_| Error::Invalid("token".to_owned()))?;
-        proof.set_sensitive(true);
-        Ok(Self { proof, authorities: None })
+        let bearer = AsciiMetadataValue::try_from(format!("Bearer {}", text.trim()));
+        let mut bearer = bearer.map_err(|_| Error::Invalid("token".to_owned()))?;
+        bearer.set_sensitive(true);
+        Ok(Self { proof: bearer, authorities: None })
     }
 
     /// Verifies the server against the CA certificates in `pem` instead of the system's. Repeated calls add

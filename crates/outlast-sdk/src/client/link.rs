@@ -100,8 +100,8 @@ impl Link {
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
-        if let Some(proof) = &self.proof {
-            metadata.insert("authorization", proof.clone());
+        if let Some(bearer) = &self.proof {
+            metadata.insert("authorization", bearer.clone());
         }
         if let Some(hub) = &self.hub {
             metadata.insert("taskhub", hub.clone());

@@ -191,8 +191,8 @@ impl Client {
     /// The query has an id prefix or a limit, which purging does not support, or the request failed.
     pub async fn purge_all(&self, query: &Query) -> Result<u32, Error> {
         if query.id_prefix.is_some() || query.limit != Query::new().limit {
-            let told = "nothing was purged: an id prefix or limit is not supported; list and purge each";
-            return Err(Error::Invalid(told.to_owned()));
+            let message = "nothing was purged: an id prefix or limit is not supported; list and purge each";
+            return Err(Error::Invalid(message.to_owned()));
         }
         let filter = pb::PurgeInstanceFilter {
             created_time_from: query.created_from.map(time::to_wire),

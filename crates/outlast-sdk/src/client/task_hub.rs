@@ -124,7 +124,7 @@ impl TaskHub {
     /// # Errors
     /// The name is invalid, or the request failed.
     pub async fn hold(&self, name: &str, span: Duration) -> Result<Option<SingletonGuard>, Error> {
-        let right = Right {
+        let right = SingletonClaim {
             hub: self.clone(),
             path: self.api_path(&format!("singletons/{}", encoded(name))),
             holder: format!("rust-{}", random_id()),
@@ -134,10 +134,10 @@ impl TaskHub {
         let until = Instant::now() + right.span;
         let Some(number) = right.ask().await? else { return Ok(None) };
         let (extend, until) = watch::channel(until);
-        let mut keeping = JoinSet::new();
+        let mut renewals = JoinSet::new();
         let right = Arc::new(right);
-        keeping.spawn(keep(Arc::clone(&right), number, extend));
-        Ok(Some(SingletonGuard { number, right, until, keeping }))
+        renewals.spawn(keep(Arc::clone(&right), number, extend));
+        Ok(Some(SingletonGuard { number, right, until, keeping: renewals }))
     }
 
     /// Moves the task hub's app lease to this server's site, so that workers there receive its work, like
@@ -184,7 +184,7 @@ impl TaskHub {
             .header(header::HOST, self.authority.as_str())
             .header(header::CONTENT_TYPE, "application/json");
         match &self.proof {
-            Some(proof) => request.header(header::AUTHORIZATION, proof),
+            Some(bearer) => request.header(header::AUTHORIZATION, bearer),
             None => request,
         }
     }
@@ -243,7 +243,7 @@ async fn handshake(
 
 /// Identifies a singleton and its prospective holder.
 #[derive(Debug)]
-struct Right {
+struct SingletonClaim {
     hub: TaskHub,
     path: String,
     holder: String,
@@ -260,7 +260,7 @@ struct Problem {
     detail: String,
 }
 
-impl Right {
+impl SingletonClaim {
     /// Acquires or renews the lease. Returns the fencing token, or `None` if another process holds it.
     async fn ask(&self) -> Result<Option<u64>, Error> {
         let body = serde_json::json!({ "holder": self.holder, "seconds": self.span.as_secs() }).to_string();
@@ -292,14 +292,14 @@ pub(crate) fn refused(status: StatusCode, body: &[u8]) -> Error {
 }
 
 /// Renews the lease after each third of its duration, until it is lost.
-async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
+async fn keep(right: Arc<SingletonClaim>, number: u64, extend: watch::Sender<Instant>) {
     let (mut pause, mut until) = (right.span / 3, *extend.borrow());
     loop {
         tokio::time::sleep_until(until.min(Instant::now() + pause)).await;
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         match tokio::time::timeout_at(until, right.ask()).await {
             Ok(Ok(Some(same))) if same == number => {
-                until = asked + right.span;
+                until = sent_at + right.span;
                 extend.send_replace(until);
                 pause = right.span / 3;
             }
@@ -328,7 +328,7 @@ async fn keep(right: Arc<Right>, number: u64, extend: watch::Sender<Instant>) {
 #[derive(Debug)]
 pub struct SingletonGuard {
     number: u64,
-    right: Arc<Right>,
+    right: Arc<SingletonClaim>,
     /// The lease expiry. Closed once the lease is lost.
     until: watch::Receiver<Instant>,
     keeping: JoinSet<()>,
@@ -416,21 +416,21 @@ mod tests {
     ) -> (TaskHub, Arc<watch::Sender<Vec<String>>>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = format!("http://{}", listener.local_addr().expect("it is bound"));
-        let asked = Arc::new(watch::Sender::new(Vec::new()));
-        let tells = Arc::clone(&asked);
+        let requests = Arc::new(watch::Sender::new(Vec::new()));
+        let recorder = Arc::clone(&requests);
         tokio::spawn(async move {
             for (status, body) in answers.iter().chain(std::iter::repeat(answers.last().expect("an answer")))
             {
-                let (mut stream, _) = listener.accept().await.expect("somebody asks");
+                let (mut stream, _) = listener.accept().await.expect("a request arrives");
                 let mut request = vec![0; 4_096];
                 let read = stream.read(&mut request).await.expect("a request");
                 let line = String::from_utf8_lossy(&request[..read]).lines().next().map(str::to_owned);
-                tells.send_modify(|all| all.extend(line));
+                recorder.send_modify(|all| all.extend(line));
                 let answer = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
                 stream.write_all(answer.as_bytes()).await.expect("it is read");
             }
         });
-        (TaskHub::new(&address).expect("an address"), asked)
+        (TaskHub::new(&address).expect("an address"), requests)
     }
 
     const SEVEN: (&str, &str) = ("200 OK", r#"{"number":7}"#);
@@ -438,27 +438,27 @@ mod tests {
 
     #[tokio::test]
     async fn singleton_is_renewed_until_another_process_holds_it() {
-        let (hub, asked) = server(&[SEVEN, SEVEN, ("409 Conflict", "{}")]).await;
-        let held = hub.hold("a b", SECOND).await.expect("an answer").expect("nobody has it");
+        let (hub, requests) = server(&[SEVEN, SEVEN, ("409 Conflict", "{}")]).await;
+        let held = hub.hold("a b", SECOND).await.expect("an answer").expect("it has no owner");
         assert_eq!((held.number(), held.is_held()), (7, true));
         held.lost().await;
         assert!(!held.is_held());
-        assert_eq!(*asked.borrow(), ["POST /api/v1/hubs/default/singletons/a%20b HTTP/1.1"; 3]);
+        assert_eq!(*requests.borrow(), ["POST /api/v1/hubs/default/singletons/a%20b HTTP/1.1"; 3]);
     }
 
     #[tokio::test]
     async fn singleton_is_lost_if_renewal_is_late() {
         let (hub, _) = server(&[SEVEN, ("503 Service Unavailable", "{}")]).await;
         let began = Instant::now();
-        let held = hub.hold("a", SECOND).await.expect("an answer").expect("nobody has it");
+        let held = hub.hold("a", SECOND).await.expect("an answer").expect("it has no owner");
         held.lost().await;
-        assert!(began.elapsed() >= SECOND * 9 / 10, "it was held until its time was over");
+        assert!(began.elapsed() >= SECOND * 9 / 10, "it was held until it expired");
     }
 
     #[tokio::test]
     async fn singleton_that_expired_during_a_process_pause_is_not_held() {
         let (hub, _) = server(&[SEVEN]).await;
-        let held = hub.hold("a", 60 * SECOND).await.expect("an answer").expect("nobody has it");
+        let held = hub.hold("a", 60 * SECOND).await.expect("an answer").expect("it has no owner");
         assert!(held.is_held());
         tokio::time::pause();
         // Advance the clock without running other tasks.
@@ -469,18 +469,18 @@ mod tests {
     #[tokio::test]
     async fn changed_fencing_token_means_the_singleton_was_lost() {
         let (hub, _) = server(&[SEVEN, ("200 OK", r#"{"number":9}"#)]).await;
-        hub.hold("a", SECOND).await.expect("an answer").expect("nobody has it").lost().await;
+        hub.hold("a", SECOND).await.expect("an answer").expect("it has no owner").lost().await;
     }
 
     #[tokio::test]
     async fn take_over_moves_the_hub_to_the_contacted_site_or_returns_the_reason() {
-        let (hub, asked) =
+        let (hub, requests) =
             server(&[("200 OK", ""), ("400 Bad Request", r#"{"detail":"it took too long"}"#)]).await;
         let hub = hub.named("orders");
         hub.take_over().await.expect("it is there");
         assert!(matches!(hub.take_over().await, Err(Error::Invalid(why)) if why == "it took too long"));
         assert_eq!(
-            asked.borrow()[0],
+            requests.borrow()[0],
             "POST /runtime/webhooks/durabletask/makeprimary?taskHub=orders HTTP/1.1"
         );
     }

@@ -130,7 +130,7 @@ impl Transport {
         head: impl Fn() -> Request<()>,
         body: Bytes,
     ) -> Result<Response<ResponseBody>, Status> {
-        let mut sendings = 1;
+        let mut attempts = 1;
         loop {
             let connection = self.connection().await?;
             let opened = connection.open(head()).map(|(call, mut stream)| {
@@ -145,10 +145,10 @@ impl Transport {
                 },
                 Err(error) => error,
             };
-            if sendings == SENDINGS_MAX {
+            if attempts == SENDINGS_MAX {
                 return Err(self.broken(&error));
             }
-            sendings += 1;
+            attempts += 1;
         }
     }
 
@@ -281,9 +281,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = crate::Client::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(async move { serve_one_call(listener.accept().await.unwrap().0).await });
-        let hasty = client.deadline(Duration::from_millis(200));
-        let asked = tokio::time::timeout(Duration::from_secs(60), hasty.history("a")).await;
-        assert!(asked.expect("it does not wait for ever").is_err());
+        let short_timeout = client.deadline(Duration::from_millis(200));
+        let result = tokio::time::timeout(Duration::from_secs(60), short_timeout.history("a")).await;
+        assert!(result.expect("it does not wait for ever").is_err());
     }
 
     #[test]

@@ -86,11 +86,11 @@ impl Link {
         let (begun, part) = (Instant::now(), self.deadline.max(PART_MIN));
         let mut left = timeout;
         loop {
-            let asked = Instant::now();
+            let sent_at = Instant::now();
             match self.call(path, message, left.min(part)).await {
                 Err(late) if late.code() == tonic::Code::DeadlineExceeded && left > part => {
                     // Avoid a busy loop if the peer times out immediately.
-                    tokio::time::sleep_until(asked + PART_MIN / 2).await;
+                    tokio::time::sleep_until(sent_at + PART_MIN / 2).await;
                     left = timeout.saturating_sub(begun.elapsed());
                 }
                 answer => return answer,
@@ -146,16 +146,16 @@ async fn read<Out: Message + Default>(mut body: ResponseBody) -> Result<Out, Sta
 
 /// Maps a proxy's HTTP status to a gRPC status.
 fn not_grpc(status: StatusCode) -> Status {
-    let told = format!("response is HTTP {status}, not gRPC");
+    let message = format!("response is HTTP {status}, not gRPC");
     match status {
         StatusCode::TOO_MANY_REQUESTS
         | StatusCode::BAD_GATEWAY
         | StatusCode::SERVICE_UNAVAILABLE
-        | StatusCode::GATEWAY_TIMEOUT => Status::unavailable(told),
-        StatusCode::UNAUTHORIZED => Status::unauthenticated(told),
-        StatusCode::FORBIDDEN => Status::permission_denied(told),
-        StatusCode::NOT_FOUND => Status::unimplemented(told),
-        _ => Status::unknown(told),
+        | StatusCode::GATEWAY_TIMEOUT => Status::unavailable(message),
+        StatusCode::UNAUTHORIZED => Status::unauthenticated(message),
+        StatusCode::FORBIDDEN => Status::permission_denied(message),
+        StatusCode::NOT_FOUND => Status::unimplemented(message),
+        _ => Status::unknown(message),
     }
 }
 

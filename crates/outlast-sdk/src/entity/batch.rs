@@ -112,7 +112,7 @@ async fn perform_all<N: Entity>(
     resources: Resources,
 ) -> Result<pb::EntityBatchResult, Failure> {
     let id = EntityId::parse(&batch.id).unwrap_or_else(|| EntityId::of::<N>(batch.id.clone()));
-    let mut held = Held::<N>::new(batch.state)?;
+    let mut held = BatchState::<N>::new(batch.state)?;
     let (mut result, mut bytes) = (pb::EntityBatchResult::default(), 0);
     for operation in batch.operations {
         let begun = time::to_wire(SystemTime::now());
@@ -177,12 +177,12 @@ fn refused(failure: Failure, begun: prost_types::Timestamp) -> Outcome {
 }
 
 /// The state, and its serialized form after the last successful operation.
-struct Held<N> {
+struct BatchState<N> {
     state: N,
     written: Option<String>,
 }
 
-impl<N: Entity> Held<N> {
+impl<N: Entity> BatchState<N> {
     fn new(written: Option<String>) -> Result<Self, Failure> {
         let state = match &written {
             None => N::default(),

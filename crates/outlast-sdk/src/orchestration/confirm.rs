@@ -41,15 +41,15 @@ pub(super) fn confirm(turn: &mut Turn, id: i32, event: &Event) -> Result<(), Fai
 }
 
 /// Checks that the action matches the event, and reports the source location if not.
-pub(crate) fn compare(asked: Option<&Action>, id: i32, event: &Event, place: &str) -> Result<(), Failure> {
+pub(crate) fn compare(actual: Option<&Action>, id: i32, event: &Event, place: &str) -> Result<(), Failure> {
     let Some(wanted) = step_of_event(event) else { return Ok(()) };
-    let Some(asked) = asked.map(step_of_action) else {
+    let Some(actual) = actual.map(step_of_action) else {
         return Err(difference(id, wanted, &format!("the code asked for no such step{place}")));
     };
-    if asked == wanted {
+    if actual == wanted {
         return Ok(());
     }
-    Err(difference(id, wanted, &format!("the code asked for {}{place}", asked_for(asked))))
+    Err(difference(id, wanted, &format!("the code asked for {}{place}", asked_for(actual))))
 }
 
 /// The failure for code that finished before requesting a recorded step.
@@ -68,8 +68,8 @@ pub(super) fn last_step(history: &[pb::HistoryEvent]) -> i32 {
 
 const ADVICE: &str = "; the code of a running orchestration must not change its steps (see Context::patched)";
 
-fn difference(id: i32, wanted: Step<'_>, asked: &str) -> Failure {
-    Failure::new(NON_DETERMINISM, format!("history has {} at step {id}, {asked}{ADVICE}", describe(wanted)))
+fn difference(id: i32, wanted: Step<'_>, actual: &str) -> Failure {
+    Failure::new(NON_DETERMINISM, format!("history has {} at step {id}, {actual}{ADVICE}", describe(wanted)))
 }
 
 fn describe((kind, name): Step<'_>) -> String {

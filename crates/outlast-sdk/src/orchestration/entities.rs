@@ -117,7 +117,7 @@ impl Context {
         let mut set: Vec<String> = entities.into_iter().map(|id| id.to_string()).collect();
         set.sort_unstable();
         set.dedup();
-        let id = self.turn.borrow_mut().ask_for_section(&section, set, Location::caller());
+        let id = self.turn.borrow_mut().request_locks(&section, set, Location::caller());
         let guard = Guard { ctx: self.clone(), section };
         Lock { task: Task { turn: Rc::clone(&self.turn), id }, guard: Some(guard) }
     }

@@ -40,7 +40,11 @@ pub enum Either<A, B> {
 pub fn all<F: Future>(futures: impl IntoIterator<Item = F>) -> All<F> {
     let members: Vec<_> = futures.into_iter().map(|future| Member::Waiting(Box::pin(future))).collect();
     let woken = (0..members.len()).collect();
-    All { waiting: members.len(), members, bells: Arc::new(Bells(Mutex::new(Rung { woken, whole: None }))) }
+    All {
+        waiting: members.len(),
+        members,
+        bells: Arc::new(WakeSet(Mutex::new(WakeState { woken, whole: None }))),
+    }
 }
 
 /// Waits for the first future to finish and returns its index and output. The others are dropped.
@@ -86,16 +90,16 @@ enum Member<F: Future> {
 }
 
 /// Tracks which members were woken. Polling every member on each wake would take quadratic time.
-struct Bells(Mutex<Rung>);
+struct WakeSet(Mutex<WakeState>);
 
-struct Rung {
+struct WakeState {
     woken: BTreeSet<usize>,
     /// Waker of the combined future.
     whole: Option<Waker>,
 }
 
-impl Bells {
-    fn lock(&self) -> MutexGuard<'_, Rung> {
+impl WakeSet {
+    fn lock(&self) -> MutexGuard<'_, WakeState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -109,17 +113,17 @@ impl Bells {
 }
 
 /// Waker of one member.
-struct Bell {
-    bells: Arc<Bells>,
+struct MemberWaker {
+    bells: Arc<WakeSet>,
     member: usize,
 }
 
-impl Wake for Bell {
+impl Wake for MemberWaker {
     fn wake(self: Arc<Self>) {
         let whole = {
-            let mut rung = self.bells.lock();
-            rung.woken.insert(self.member);
-            rung.whole.clone()
+            let mut woken = self.bells.lock();
+            woken.woken.insert(self.member);
+            woken.whole.clone()
         };
         whole.into_iter().for_each(Waker::wake);
     }
@@ -140,7 +144,7 @@ pub struct All<F: Future> {
     members: Vec<Member<F>>,
     /// How many members have no output yet.
     waiting: usize,
-    bells: Arc<Bells>,
+    bells: Arc<WakeSet>,
 }
 
 impl<F: Future> fmt::Debug for All<F> {
@@ -164,8 +168,9 @@ impl<F: Future> Future for All<F> {
         while let Some(number) = this.bells.next(from) {
             from = number + 1;
             let Some(Member::Waiting(future)) = this.members.get_mut(number) else { continue };
-            let bell = Waker::from(Arc::new(Bell { bells: Arc::clone(&this.bells), member: number }));
-            if let Poll::Ready(output) = future.as_mut().poll(&mut Poller::from_waker(&bell)) {
+            let member_waker =
+                Waker::from(Arc::new(MemberWaker { bells: Arc::clone(&this.bells), member: number }));
+            if let Poll::Ready(output) = future.as_mut().poll(&mut Poller::from_waker(&member_waker)) {
                 this.members[number] = Member::Ready(Some(output));
                 this.waiting -= 1;
             }
@@ -251,12 +256,12 @@ mod tests {
     #[test]
     fn all_polls_woken_members_in_argument_order() {
         let polled = RefCell::new(Vec::new());
-        let (mut givers, takers): (Vec<_>, Vec<_>) = (0..4).map(|_| oneshot::channel()).unzip();
-        let members = takers.into_iter().enumerate().map(|(number, mut taker)| {
+        let (mut senders, receivers): (Vec<_>, Vec<_>) = (0..4).map(|_| oneshot::channel()).unzip();
+        let members = receivers.into_iter().enumerate().map(|(number, mut receiver)| {
             let polled = &polled;
             poll_fn(move |poller| {
                 polled.borrow_mut().push(number);
-                Pin::new(&mut taker).poll(poller)
+                Pin::new(&mut receiver).poll(poller)
             })
         });
         let mut all = pin!(all(members));
@@ -264,11 +269,11 @@ mod tests {
         assert!(poll().is_pending());
         assert_eq!(polled.take(), [0, 1, 2, 3]);
         for number in [3, 1] {
-            givers.remove(number).send(number).expect("it is waited for");
+            senders.remove(number).send(number).expect("it is waited for");
         }
         assert!(poll().is_pending());
         assert_eq!(polled.take(), [1, 3]);
-        givers.drain(..).for_each(|giver| giver.send(0).expect("it is waited for"));
+        senders.drain(..).for_each(|sender| sender.send(0).expect("it is waited for"));
         let Poll::Ready(outputs) = poll() else { panic!("all have their outputs") };
         assert_eq!(outputs, [Ok(0), Ok(1), Ok(0), Ok(3)]);
         assert_eq!(polled.take(), [0, 2]);

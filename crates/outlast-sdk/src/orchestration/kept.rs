@@ -14,10 +14,10 @@ use super::replay::Replay;
 use super::{Function, nowhere};
 
 // Lifetimes, and the capacity for short histories, exceed what the server relies on, so that misses are rare.
-const LONG_KEPT_FOR: Duration = Duration::from_secs(120);
-const LONG_KEPT_MAX: usize = 1_000;
-const SHORT_KEPT_FOR: Duration = Duration::from_secs(10);
-const SHORT_KEPT_MAX: usize = 5_000;
+const LONG_CACHE_TTL: Duration = Duration::from_secs(120);
+const LONG_CACHE_MAX: usize = 1_000;
+const SHORT_CACHE_TTL: Duration = Duration::from_secs(10);
+const SHORT_CACHE_MAX: usize = 5_000;
 
 /// The cache of running executions. Short histories have their own pool, so that they cannot evict long ones.
 pub(crate) struct KeptCode<'a> {
@@ -57,10 +57,10 @@ impl<'a> KeptCode<'a> {
         let (answer, is_running) = code.turn(request, completion_token);
         match is_running.then_some(code) {
             Some(code) if short.is_none() => {
-                self.long.put(&answer.instance_id, code, LONG_KEPT_FOR, LONG_KEPT_MAX)
+                self.long.put(&answer.instance_id, code, LONG_CACHE_TTL, LONG_CACHE_MAX)
             }
             Some(code) if code.expects_result() => {
-                self.short.put(&answer.instance_id, code, SHORT_KEPT_FOR, SHORT_KEPT_MAX);
+                self.short.put(&answer.instance_id, code, SHORT_CACHE_TTL, SHORT_CACHE_MAX);
             }
             Some(_) | None => {}
         }
@@ -76,7 +76,7 @@ impl<'a> KeptCode<'a> {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.expire(Instant::now() + LONG_KEPT_FOR);
+        self.expire(Instant::now() + LONG_CACHE_TTL);
     }
 }
 
@@ -176,7 +176,7 @@ mod tests {
         let functions =
             functions(async |ctx, input| if input == 7 { call::<u32>(&ctx, "one", 1).await } else { Ok(1) });
         let mut code = KeptCode::new(&functions);
-        for number in 0..=LONG_KEPT_MAX {
+        for number in 0..=LONG_CACHE_MAX {
             let request = turn(1, Keep::FromNow, vec![begun()]);
             code.turn(
                 pb::OrchestratorRequest { instance_id: number.to_string(), ..request },
@@ -186,7 +186,7 @@ mod tests {
         }
         assert_eq!(
             (code.long.executions.len(), code.long.executions.contains_key("0")),
-            (LONG_KEPT_MAX, false)
+            (LONG_CACHE_MAX, false)
         );
         let last = turn(2, Keep::Since(at(1)), vec![completed(1, "10")]);
         let answer =
@@ -217,12 +217,12 @@ mod tests {
         let mut code = KeptCode::new(&functions);
         let first = turn(1, Keep::FromNow, vec![begun()]);
         code.turn(first.clone(), None, String::new());
-        for number in 0..=SHORT_KEPT_MAX {
+        for number in 0..=SHORT_CACHE_MAX {
             let request = pb::OrchestratorRequest { instance_id: number.to_string(), ..first.clone() };
             code.turn(request, Some(Keep::FromNow), String::new());
         }
-        assert_eq!((code.short.executions.len(), code.long.executions.len()), (SHORT_KEPT_MAX, 1));
-        assert!(code.expire(Instant::now() + SHORT_KEPT_FOR));
+        assert_eq!((code.short.executions.len(), code.long.executions.len()), (SHORT_CACHE_MAX, 1));
+        assert!(code.expire(Instant::now() + SHORT_CACHE_TTL));
         assert_eq!((code.short.executions.len(), code.long.executions.len()), (0, 1));
     }
 }

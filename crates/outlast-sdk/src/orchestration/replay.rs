@@ -123,7 +123,7 @@ impl<'a> Replay<'a> {
     ) -> (pb::OrchestratorResponse, bool) {
         let _span = self.span(&request).entered();
         self.feed(request.past_events, request.new_events);
-        let goes_on = self.outcome.is_none();
+        let continues = self.outcome.is_none();
         let (actions, custom_status) = self.asked();
         let answer = pb::OrchestratorResponse {
             instance_id: request.instance_id,
@@ -133,7 +133,7 @@ impl<'a> Replay<'a> {
             orchestration_trace_context: request.orchestration_trace_context,
             ..Default::default()
         };
-        (answer, goes_on)
+        (answer, continues)
     }
 
     /// The tracing span of a turn. Only a cached execution already has its name.

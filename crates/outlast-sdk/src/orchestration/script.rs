@@ -170,7 +170,9 @@ pub(super) fn confirmation(action: &pb::OrchestratorAction) -> Option<pb::Histor
 
 /// How the turn ended the orchestration: its status and either its result or its failure.
 pub(super) fn end(actions: &[Action]) -> (pb::OrchestrationStatus, String) {
-    let Some(Action::CompleteOrchestration(end)) = actions.last() else { panic!("goes on: {actions:?}") };
+    let Some(Action::CompleteOrchestration(end)) = actions.last() else {
+        panic!("still running: {actions:?}")
+    };
     let failure = end.failure_details.as_ref();
     let text = failure.map_or_else(
         || end.result.clone().unwrap_or_default(),

@@ -24,7 +24,7 @@ pub(crate) struct Sections {
     asked: BTreeMap<String, (Vec<String>, Place)>,
     held: Option<String>,
     /// Abandoned requests whose release was sent.
-    given_up: BTreeSet<String>,
+    released: BTreeSet<String>,
     /// Abandoned requests whose release was not sent, because older histories record it only after the grant.
     abandoned: BTreeSet<String>,
     /// The section that each recorded release ends, by step id.
@@ -48,13 +48,14 @@ pub(super) fn message(message: Message) -> Action {
 
 impl Turn {
     /// Requests locks on sorted, distinct entities, and returns the task id.
-    pub(super) fn ask_for_section(&mut self, id: &str, entities: Vec<String>, place: Place) -> i32 {
+    pub(super) fn request_locks(&mut self, id: &str, entities: Vec<String>, place: Place) -> i32 {
         assert!(!entities.is_empty(), "a lock on no entity");
         for left in std::mem::take(&mut self.sections.abandoned) {
             self.give_up(left);
         }
-        let Sections { asked, abandoned, given_up, .. } = &self.sections;
-        let waits = asked.keys().any(|asked| !abandoned.contains(asked) && !given_up.contains(asked));
+        let Sections { asked: requested, abandoned, released, .. } = &self.sections;
+        let waits =
+            requested.keys().any(|requested| !abandoned.contains(requested) && !released.contains(requested));
         assert!(!waits, "locks are not nested: release the first, or take both at once");
         let request = pb::EntityLockRequestedEvent {
             critical_section_id: id.to_owned(),
@@ -68,8 +69,8 @@ impl Turn {
 
     /// Records a grant and returns whether it is still awaited.
     pub(crate) fn granted(&mut self, id: &str) -> bool {
-        if self.sections.abandoned.remove(id) || self.sections.given_up.remove(id) {
-            self.say_over(id);
+        if self.sections.abandoned.remove(id) || self.sections.released.remove(id) {
+            self.release_abandoned(id);
             self.sections.asked.remove(id);
             return false;
         }
@@ -93,13 +94,13 @@ impl Turn {
     }
 
     fn give_up(&mut self, id: String) {
-        let told = self.say_over(&id);
-        let left = if told { &mut self.sections.given_up } else { &mut self.sections.abandoned };
+        let sent = self.release_abandoned(&id);
+        let left = if sent { &mut self.sections.released } else { &mut self.sections.abandoned };
         left.insert(id);
     }
 
     /// Releases an abandoned request, unless the history continues without that release.
-    fn say_over(&mut self, id: &str) -> bool {
+    fn release_abandoned(&mut self, id: &str) -> bool {
         let next = self.next_id();
         let may =
             next > self.patches.last_step || self.sections.ends.get(&next).is_some_and(|ended| ended == id);
@@ -146,11 +147,11 @@ impl Turn {
 
     /// The failure for calling the entity now, if that is not allowed.
     pub(super) fn refuse_call(&self, entity: &str) -> Option<Failure> {
-        let Sections { asked, held, abandoned, given_up, .. } = &self.sections;
+        let Sections { asked, held, abandoned, released, .. } = &self.sections;
         let Some(held) = held else {
             // Deadlock: the call would queue behind the lock, which would be held until the call returns.
             let mut wanted =
-                asked.iter().filter(|(id, _)| !abandoned.contains(*id) && !given_up.contains(*id));
+                asked.iter().filter(|(id, _)| !abandoned.contains(*id) && !released.contains(*id));
             let is_wanted = wanted.any(|(_, (entities, _))| entities.iter().any(|wanted| wanted == entity));
             return is_wanted
                 .then(|| Failure::new(LOCK_RULES, format!("{entity} is called while its lock is awaited")));

@@ -443,7 +443,7 @@ fn timeout_ends_with_the_event_or_on_expiry() {
 #[test]
 fn tokio_sleep_fails_with_advice() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let _inside = runtime.enter();
+    let _entered = runtime.enter();
     let (_, actions) = Script::start(async |ctx, _| {
         drop(call::<u32>(&ctx, "a", 1));
         tokio::select! {

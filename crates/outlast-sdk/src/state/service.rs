@@ -175,9 +175,9 @@ impl Candidate<'_> {
         let lease = self.store.lease;
         loop {
             tokio::time::sleep_until(expiry - lease * 2 / 3).await;
-            let asked = Instant::now();
+            let sent_at = Instant::now();
             match timeout_at(expiry, self.hold()).await {
-                Ok(Ok(Some(renewed))) if renewed.fence == grant.fence => expiry = asked + lease,
+                Ok(Ok(Some(renewed))) if renewed.fence == grant.fence => expiry = sent_at + lease,
                 _ => return,
             }
         }

@@ -35,8 +35,8 @@ impl Line {
     }
 
     /// Releases the lock if it matches. The holder's pending calls still run first.
-    fn unlock(&mut self, is_meant: impl FnOnce(&mut (String, String)) -> bool) {
-        let Some((_, holder)) = self.lock.take_if(is_meant) else { return };
+    fn unlock(&mut self, is_match: impl FnOnce(&mut (String, String)) -> bool) {
+        let Some((_, holder)) = self.lock.take_if(is_match) else { return };
         self.waiting.make_contiguous().sort_by_key(|event| !is_call_of(event, &holder));
     }
 }
@@ -124,7 +124,7 @@ impl Server {
             None => {
                 let granted = pb::EntityLockGrantedEvent { critical_section_id: lock.critical_section_id };
                 let parent = lock.parent_instance_id.unwrap_or_default();
-                self.tell(&parent, None, Event::EntityLockGranted(granted));
+                self.deliver_event(&parent, None, Event::EntityLockGranted(granted));
             }
         }
     }
@@ -159,7 +159,7 @@ impl Server {
         }));
         self.answer_operation(event, outcome);
         for action in result.actions.into_iter().filter_map(|action| action.operation_action_type) {
-            self.carry_out_of_entity(action);
+            self.execute_entity_action(action);
         }
     }
 
@@ -179,10 +179,10 @@ impl Server {
             }
         };
         let parent = call.parent_instance_id.unwrap_or_default();
-        self.tell(&parent, call.parent_execution_id.as_deref(), event);
+        self.deliver_event(&parent, call.parent_execution_id.as_deref(), event);
     }
 
-    fn carry_out_of_entity(&mut self, action: Action) {
+    fn execute_entity_action(&mut self, action: Action) {
         match action {
             Action::SendSignal(signal) => {
                 let event = Event::EntityOperationSignaled(pb::EntityOperationSignaledEvent {

@@ -121,7 +121,7 @@ impl Server {
     }
 
     /// Delivers an event, unless the instance has finished or started another execution.
-    pub(super) fn tell(&mut self, id: &str, execution: Option<&str>, event: Event) {
+    pub(super) fn deliver_event(&mut self, id: &str, execution: Option<&str>, event: Event) {
         let event = self.event(event);
         if let Some(instance) = self.instances.get_mut(id)
             && instance.end.is_none()
@@ -133,7 +133,7 @@ impl Server {
 
     pub(super) fn raise(&mut self, id: &str, name: &str, data: String) {
         let raised = pb::EventRaisedEvent { name: name.to_owned(), input: Some(data) };
-        self.tell(id, None, Event::EventRaised(raised));
+        self.deliver_event(id, None, Event::EventRaised(raised));
     }
 
     pub(super) fn at(&mut self, time: Timestamp, due: Due) {
@@ -217,7 +217,7 @@ impl Server {
                 Event::TaskFailed(pb::TaskFailedEvent { task_scheduled_id, failure_details })
             }
         };
-        self.tell(&task.instance, Some(&task.execution), event);
+        self.deliver_event(&task.instance, Some(&task.execution), event);
     }
 
     /// Advances to the next due time, unless that is after `end`.
@@ -232,7 +232,7 @@ impl Server {
         match due {
             Due::Event { instance, execution, event } => {
                 if let Some(event) = event.event_type {
-                    self.tell(&instance, Some(&execution), event);
+                    self.deliver_event(&instance, Some(&execution), event);
                 }
             }
             Due::Operation { entity, event } => self.entities.send(&entity, event),

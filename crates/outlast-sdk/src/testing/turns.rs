@@ -41,12 +41,12 @@ impl Server {
         let execution = instance.execution.clone();
         for action in answer.actions {
             if let Some(what) = action.orchestrator_action_type {
-                self.carry_out(id, &execution, action.id, what);
+                self.execute(id, &execution, action.id, what);
             }
         }
     }
 
-    fn carry_out(&mut self, id: &str, execution: &str, number: i32, action: Action) {
+    fn execute(&mut self, id: &str, execution: &str, number: i32, action: Action) {
         if let Some(confirmed) = confirmation(&action)
             && let Some(instance) = self.instances.get_mut(id)
         {
@@ -71,7 +71,7 @@ impl Server {
             Action::SendEvent(sent) => {
                 let target = sent.instance.unwrap_or_default().instance_id;
                 let raised = pb::EventRaisedEvent { name: sent.name, input: sent.data };
-                self.tell(&target, None, Event::EventRaised(raised));
+                self.deliver_event(&target, None, Event::EventRaised(raised));
             }
             Action::SendEntityMessage(message) => {
                 if let Some(message) = message.entity_message_type {
@@ -103,7 +103,7 @@ impl Server {
             let message = format!("an instance {id} exists and is not an ended child of {parent}");
             let failure_details = Some(Failure::new("SubOrchestrationExists", message).into_wire());
             let failed = pb::SubOrchestrationInstanceFailedEvent { task_scheduled_id: task, failure_details };
-            self.tell(parent, Some(execution), Event::SubOrchestrationInstanceFailed(failed));
+            self.deliver_event(parent, Some(execution), Event::SubOrchestrationInstanceFailed(failed));
             return;
         }
         let parent = pb::OrchestrationInstance {
@@ -159,7 +159,7 @@ impl Server {
             let failed = pb::SubOrchestrationInstanceFailedEvent { task_scheduled_id, failure_details };
             Event::SubOrchestrationInstanceFailed(failed)
         };
-        self.tell(&parent.instance_id, parent.execution_id.as_deref(), event);
+        self.deliver_event(&parent.instance_id, parent.execution_id.as_deref(), event);
     }
 
     /// Describes what a blocked instance waits for, as far as that is known.

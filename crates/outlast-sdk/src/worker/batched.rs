@@ -19,7 +19,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::Sticky;
 use super::decode::{self, Delivery, StreamCodec};
-use super::perform::InHand;
+use super::perform::InFlightGuard;
 use crate::client::Link;
 
 /// Responses per message.
@@ -29,14 +29,14 @@ const ANSWERS_BYTES_MAX: usize = 1 << 20;
 
 /// A stream's queued and unacknowledged responses.
 #[derive(Clone, Default)]
-pub(super) struct Outbox(Arc<Mutex<Inside>>);
+pub(super) struct Outbox(Arc<Mutex<Inner>>);
 
 #[derive(Default)]
-struct Inside {
+struct Inner {
     /// Queued responses with their sizes. Invariant: each fits in a message.
     waiting: VecDeque<(usize, Answered)>,
     /// Unacknowledged responses by message number. Invariant: the numbers increase.
-    sent: VecDeque<(u64, Vec<Kept>)>,
+    sent: VecDeque<(u64, Vec<UnackedResponse>)>,
     /// Tokens of abandoned work items.
     returned: Vec<String>,
     number: u64,
@@ -60,9 +60,9 @@ enum Stage {
 
 /// A response, with the handle that keeps its work item in flight.
 pub(super) enum Answered {
-    Turn(pb::OrchestratorResponse, InHand),
-    Activity(pb::ActivityResponse, InHand),
-    Batch(pb::EntityBatchResult, InHand),
+    Turn(pb::OrchestratorResponse, InFlightGuard),
+    Activity(pb::ActivityResponse, InFlightGuard),
+    Batch(pb::EntityBatchResult, InFlightGuard),
 }
 
 impl Answered {
@@ -84,14 +84,14 @@ pub(super) enum Unsent {
 }
 
 /// The state retained for a response until it is acknowledged.
-struct Kept {
-    of: Of,
-    in_hand: InHand,
+struct UnackedResponse {
+    of: ResponseKind,
+    in_flight: InFlightGuard,
 }
 
 /// The kind of work item answered. Turns and batches can be redelivered safely, but an activity has side
 /// effects, so its result is always resent.
-enum Of {
+enum ResponseKind {
     Turn,
     Activity(Box<pb::ActivityResponse>),
     /// Holds the token, to distinguish it from a turn.
@@ -103,26 +103,26 @@ enum Of {
 /// A response that the server rejected.
 pub(super) enum Refused {
     Turn { token: String, status: Status },
-    Activity { answer: Box<pb::ActivityResponse>, in_hand: InHand, status: Status },
+    Activity { answer: Box<pb::ActivityResponse>, in_flight: InFlightGuard, status: Status },
     Batch { status: Status },
 }
 
 impl Outbox {
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Queues a response for the next [`Self::flush`], or returns it if the stream cannot carry it.
     pub(super) fn put(&self, answer: Answered) -> Result<(), Box<Unsent>> {
         let bytes = answer.bytes();
-        let mut inside = self.lock();
-        if inside.stage == Stage::Ended {
+        let mut inner = self.lock();
+        if inner.stage == Stage::Ended {
             return Err(Box::new(Unsent::Late(answer)));
         }
         if bytes > ANSWERS_BYTES_MAX {
             return Err(Box::new(Unsent::TooLarge(answer)));
         }
-        inside.waiting.push_back((bytes, answer));
+        inner.waiting.push_back((bytes, answer));
         Ok(())
     }
 
@@ -139,72 +139,73 @@ impl Outbox {
 
     /// Tells the server to send no more work.
     pub(super) fn leave(&self) {
-        let mut inside = self.lock();
-        if inside.stage == Stage::Open {
-            inside.stage = Stage::Leaving;
+        let mut inner = self.lock();
+        if inner.stage == Stage::Open {
+            inner.stage = Stage::Leaving;
         }
-        inside.waker.take().into_iter().for_each(Waker::wake);
+        inner.waker.take().into_iter().for_each(Waker::wake);
     }
 
     /// Abandons a work item. A closed stream abandons its items implicitly.
-    pub(super) fn give_back(&self, token: String) {
-        let mut inside = self.lock();
-        inside.returned.push(token);
-        inside.waker.take().into_iter().for_each(Waker::wake);
+    pub(super) fn abandon_item(&self, token: String) {
+        let mut inner = self.lock();
+        inner.returned.push(token);
+        inner.waker.take().into_iter().for_each(Waker::wake);
     }
 
     /// Closes the outbox and returns unacknowledged activity results. Wakes the connection, so that the
     /// server stops dispatching to this worker.
-    fn end(&self) -> Vec<(pb::ActivityResponse, InHand)> {
-        let mut inside = self.lock();
-        inside.stage = Stage::Ended;
-        inside.waker.take().into_iter().for_each(Waker::wake);
-        let sent = std::mem::take(&mut inside.sent).into_iter().flat_map(|(_, kept)| kept);
+    fn end(&self) -> Vec<(pb::ActivityResponse, InFlightGuard)> {
+        let mut inner = self.lock();
+        inner.stage = Stage::Ended;
+        inner.waker.take().into_iter().for_each(Waker::wake);
+        let sent = std::mem::take(&mut inner.sent).into_iter().flat_map(|(_, kept)| kept);
         let sent = sent.filter_map(|kept| match kept.of {
-            Of::Activity(answer) => Some((*answer, kept.in_hand)),
-            Of::Turn | Of::Batch(_) | Of::Nothing => None,
+            ResponseKind::Activity(answer) => Some((*answer, kept.in_flight)),
+            ResponseKind::Turn | ResponseKind::Batch(_) | ResponseKind::Nothing => None,
         });
-        let waiting =
-            std::mem::take(&mut inside.waiting).into_iter().filter_map(|(_, answer)| match answer {
-                Answered::Turn(..) | Answered::Batch(..) => None,
-                Answered::Activity(answer, in_hand) => Some((answer, in_hand)),
-            });
+        let waiting = std::mem::take(&mut inner.waiting).into_iter().filter_map(|(_, answer)| match answer {
+            Answered::Turn(..) | Answered::Batch(..) => None,
+            Answered::Activity(answer, in_flight) => Some((answer, in_flight)),
+        });
         sent.chain(waiting).collect()
     }
 
     fn settled(&self, upto: u64) {
-        let mut inside = self.lock();
-        while inside.sent.front().is_some_and(|(number, _)| *number <= upto) {
-            inside.sent.pop_front();
+        let mut inner = self.lock();
+        while inner.sent.front().is_some_and(|(number, _)| *number <= upto) {
+            inner.sent.pop_front();
         }
     }
 
     /// Removes the rejected response with this token.
     fn refused(&self, token: String, status: Status) -> Refused {
-        let mut inside = self.lock();
-        let mut kept = inside.sent.iter_mut().flat_map(|(_, kept)| kept);
+        let mut inner = self.lock();
+        let mut kept = inner.sent.iter_mut().flat_map(|(_, kept)| kept);
         let found = kept.find(|kept| match &kept.of {
-            Of::Activity(answer) => answer.completion_token == token,
-            Of::Batch(known) => *known == token,
-            Of::Turn | Of::Nothing => false,
+            ResponseKind::Activity(answer) => answer.completion_token == token,
+            ResponseKind::Batch(known) => *known == token,
+            ResponseKind::Turn | ResponseKind::Nothing => false,
         });
         let Some(found) = found else { return Refused::Turn { token, status } };
-        match std::mem::replace(&mut found.of, Of::Nothing) {
-            Of::Activity(answer) => Refused::Activity { answer, in_hand: found.in_hand.clone(), status },
-            Of::Batch(_) => Refused::Batch { status },
-            Of::Turn | Of::Nothing => Refused::Turn { token, status },
+        match std::mem::replace(&mut found.of, ResponseKind::Nothing) {
+            ResponseKind::Activity(answer) => {
+                Refused::Activity { answer, in_flight: found.in_flight.clone(), status }
+            }
+            ResponseKind::Batch(_) => Refused::Batch { status },
+            ResponseKind::Turn | ResponseKind::Nothing => Refused::Turn { token, status },
         }
     }
 }
 
-impl Inside {
+impl Inner {
     /// How many queued responses fit in one message.
     fn fitting(&self) -> usize {
         let mut left = ANSWERS_BYTES_MAX;
         let fits = |(bytes, _): &&(usize, Answered)| {
-            let room = left.checked_sub(*bytes);
-            left = room.unwrap_or(0);
-            room.is_some()
+            let remaining = left.checked_sub(*bytes);
+            left = remaining.unwrap_or(0);
+            remaining.is_some()
         };
         self.waiting.iter().take(ANSWERS_MAX).take_while(fits).count()
     }
@@ -221,16 +222,19 @@ impl Inside {
         let mut kept = Vec::with_capacity(count);
         for (_, answer) in self.waiting.drain(..count) {
             match answer {
-                Answered::Turn(answer, in_hand) => {
+                Answered::Turn(answer, in_flight) => {
                     message.turns.push(answer);
-                    kept.push(Kept { of: Of::Turn, in_hand });
+                    kept.push(UnackedResponse { of: ResponseKind::Turn, in_flight });
                 }
-                Answered::Activity(answer, in_hand) => {
+                Answered::Activity(answer, in_flight) => {
                     message.activities.push(answer.clone());
-                    kept.push(Kept { of: Of::Activity(Box::new(answer)), in_hand });
+                    kept.push(UnackedResponse { of: ResponseKind::Activity(Box::new(answer)), in_flight });
                 }
-                Answered::Batch(answer, in_hand) => {
-                    kept.push(Kept { of: Of::Batch(answer.completion_token.clone()), in_hand });
+                Answered::Batch(answer, in_flight) => {
+                    kept.push(UnackedResponse {
+                        of: ResponseKind::Batch(answer.completion_token.clone()),
+                        in_flight,
+                    });
                     message.batches.push(answer);
                 }
             }
@@ -241,27 +245,27 @@ impl Inside {
 }
 
 /// The outgoing message stream.
-struct Saying {
+struct OutgoingStream {
     opening: Option<FromWorker>,
     outbox: Outbox,
 }
 
-impl Stream for Saying {
+impl Stream for OutgoingStream {
     type Item = FromWorker;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<FromWorker>> {
         if let Some(opening) = self.opening.take() {
             return Poll::Ready(Some(opening));
         }
-        let mut inside = self.outbox.lock();
-        if inside.stage == Stage::Ended {
+        let mut inner = self.outbox.lock();
+        if inner.stage == Stage::Ended {
             return Poll::Ready(None);
         }
-        if inside.waiting.is_empty() && inside.returned.is_empty() && inside.stage != Stage::Leaving {
-            inside.waker = Some(context.waker().clone());
+        if inner.waiting.is_empty() && inner.returned.is_empty() && inner.stage != Stage::Leaving {
+            inner.waker = Some(context.waker().clone());
             return Poll::Pending;
         }
-        Poll::Ready(Some(inside.message()))
+        Poll::Ready(Some(inner.message()))
     }
 }
 
@@ -282,7 +286,7 @@ impl Batched {
         let outbox = Outbox::default();
         let guard = EndOnDrop(outbox.clone());
         let opening = FromWorker { opening: Some(opening), keeps: true, ..FromWorker::default() };
-        let mut request = link.opening(Saying { opening: Some(opening), outbox: outbox.clone() });
+        let mut request = link.opening(OutgoingStream { opening: Some(opening), outbox: outbox.clone() });
         if sticky == Sticky::AllHistories {
             request.metadata_mut().insert(Keep::SHORT_HEADER, AsciiMetadataValue::from_static("v1"));
         }
@@ -305,7 +309,7 @@ impl Batched {
     }
 
     /// Closes the stream and returns unacknowledged activity results.
-    pub(super) fn end(&self) -> Vec<(pb::ActivityResponse, InHand)> {
+    pub(super) fn end(&self) -> Vec<(pb::ActivityResponse, InFlightGuard)> {
         self.outbox.end()
     }
 }
@@ -323,77 +327,78 @@ impl Drop for EndOnDrop {
 mod tests {
     use super::*;
 
-    fn activity(token: &str, in_hand: &InHand) -> Answered {
+    fn activity(token: &str, in_flight: &InFlightGuard) -> Answered {
         let answer = pb::ActivityResponse { completion_token: token.into(), ..Default::default() };
-        Answered::Activity(answer, in_hand.clone())
+        Answered::Activity(answer, in_flight.clone())
     }
 
     #[test]
     fn result_is_retained_until_acknowledged_and_returned_on_close() {
-        let (in_hand, _all_done) = tokio::sync::mpsc::channel(1);
+        let (in_flight, _all_done) = tokio::sync::mpsc::channel(1);
         let outbox = Outbox::default();
         for token in ["a", "b"] {
-            assert!(outbox.put(activity(token, &in_hand)).is_ok());
+            assert!(outbox.put(activity(token, &in_flight)).is_ok());
             assert_eq!(outbox.lock().message().activities.len(), 1);
         }
-        assert!(outbox.put(activity("c", &in_hand)).is_ok());
+        assert!(outbox.put(activity("c", &in_flight)).is_ok());
         outbox.settled(1);
         let left: Vec<String> = outbox.end().into_iter().map(|(answer, _)| answer.completion_token).collect();
         assert_eq!(left, ["b", "c"]);
-        assert!(outbox.put(activity("d", &in_hand)).is_err(), "nobody sends it any more");
-        assert_eq!(in_hand.strong_count(), 1);
+        assert!(outbox.put(activity("d", &in_flight)).is_err(), "it is no longer sent");
+        assert_eq!(in_flight.strong_count(), 1);
     }
 
     #[test]
     fn rejected_response_is_identified_by_its_token() {
-        let (in_hand, _all_done) = tokio::sync::mpsc::channel(1);
+        let (in_flight, _all_done) = tokio::sync::mpsc::channel(1);
         let outbox = Outbox::default();
         let batch = pb::EntityBatchResult { completion_token: "b".into(), ..Default::default() };
-        assert!(outbox.put(activity("a", &in_hand)).is_ok());
-        assert!(outbox.put(Answered::Batch(batch, in_hand)).is_ok());
+        assert!(outbox.put(activity("a", &in_flight)).is_ok());
+        assert!(outbox.put(Answered::Batch(batch, in_flight)).is_ok());
         assert_eq!(outbox.lock().message().batches.len(), 1);
         let refused = |token: &str| outbox.refused(token.to_owned(), Status::not_found("gone"));
         assert!(matches!(refused("a"), Refused::Activity { .. }));
         assert!(matches!(refused("b"), Refused::Batch { .. }), "it is not answered as a turn");
         assert!(matches!(refused("t"), Refused::Turn { .. }));
-        assert!(outbox.end().is_empty(), "the refused one is brought by whoever was told");
+        assert!(outbox.end().is_empty(), "the caller delivers the refused one");
     }
 
     #[test]
     fn draining_worker_notifies_once_and_abandons_new_items() {
         let outbox = Outbox::default();
-        let mut saying = Saying { opening: None, outbox: outbox.clone() };
-        let mut said = || match Pin::new(&mut saying).poll_next(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(Some(message)) => Some((message.ends, message.returned)),
-            Poll::Ready(None) | Poll::Pending => None,
-        };
-        assert_eq!(said(), None);
+        let mut outgoing = OutgoingStream { opening: None, outbox: outbox.clone() };
+        let mut next_message =
+            || match Pin::new(&mut outgoing).poll_next(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(Some(message)) => Some((message.ends, message.returned)),
+                Poll::Ready(None) | Poll::Pending => None,
+            };
+        assert_eq!(next_message(), None);
         outbox.leave();
-        assert_eq!((said(), said()), (Some((true, vec![])), None));
-        outbox.give_back("late".to_owned());
-        assert_eq!((said(), said()), (Some((false, vec!["late".to_owned()])), None));
+        assert_eq!((next_message(), next_message()), (Some((true, vec![])), None));
+        outbox.abandon_item("late".to_owned());
+        assert_eq!((next_message(), next_message()), (Some((false, vec!["late".to_owned()])), None));
     }
 
     #[test]
     fn queued_responses_share_one_message() {
-        let (in_hand, _all_done) = tokio::sync::mpsc::channel(1);
+        let (in_flight, _all_done) = tokio::sync::mpsc::channel(1);
         let outbox = Outbox::default();
         for token in ["a", "b", "c"] {
-            assert!(outbox.put(activity(token, &in_hand)).is_ok());
+            assert!(outbox.put(activity(token, &in_flight)).is_ok());
         }
         let turn = pb::OrchestratorResponse::default();
-        assert!(outbox.put(Answered::Turn(turn, in_hand)).is_ok());
+        assert!(outbox.put(Answered::Turn(turn, in_flight)).is_ok());
         let message = outbox.lock().message();
         assert_eq!((message.number, message.activities.len(), message.turns.len()), (1, 3, 1));
     }
     #[test]
     fn messages_stay_within_the_size_limit_and_large_responses_are_sent_separately() {
-        let (in_hand, _all_done) = tokio::sync::mpsc::channel(1);
+        let (in_flight, _all_done) = tokio::sync::mpsc::channel(1);
         let outbox = Outbox::default();
         let turn = |bytes: usize| {
             let custom_status = Some("s".repeat(bytes));
             let answer = pb::OrchestratorResponse { custom_status, ..Default::default() };
-            Answered::Turn(answer, in_hand.clone())
+            Answered::Turn(answer, in_flight.clone())
         };
         for _ in 0..7 {
             assert!(outbox.put(turn(300 << 10)).is_ok());

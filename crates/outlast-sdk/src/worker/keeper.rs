@@ -13,7 +13,7 @@ use outlast_proto::{Keep, durable_task as pb};
 use tokio::runtime::Handle;
 
 use super::batched::{Answered, Outbox};
-use super::perform::{self, InHand};
+use super::perform::{self, InFlightGuard};
 use super::session::Shared;
 use crate::orchestration::kept::KeptCode;
 
@@ -26,16 +26,16 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct Turn {
     pub(super) request: pb::OrchestratorRequest,
     pub(super) token: String,
-    pub(super) in_hand: InHand,
+    pub(super) in_flight: InFlightGuard,
     /// Set if the history is short.
     pub(super) short: Option<Keep>,
 }
 
 /// Handle to the thread, which exits when the last clone is dropped.
 #[derive(Clone, Default)]
-pub(super) struct Keeper(Arc<OnceLock<SyncSender<Vec<Turn>>>>);
+pub(super) struct StickyThread(Arc<OnceLock<SyncSender<Vec<Turn>>>>);
 
-impl Keeper {
+impl StickyThread {
     /// Runs turns and queues their responses. `outbox` must be the same in every call.
     pub(super) fn run(&self, shared: &Arc<Shared>, outbox: &Outbox, turns: Vec<Turn>) {
         let queue = self.0.get_or_init(|| {
@@ -57,7 +57,7 @@ impl Keeper {
 
 fn keep(shared: &Arc<Shared>, outbox: &Outbox, runtime: &Handle, queue: &Receiver<Vec<Turn>>) {
     // Large responses are sent by tasks on this runtime.
-    let _inside = runtime.enter();
+    let _entered = runtime.enter();
     let mut code = KeptCode::new(&shared.registry.orchestrations);
     loop {
         let received = if code.expire(Instant::now()) {
@@ -74,9 +74,9 @@ fn keep(shared: &Arc<Shared>, outbox: &Outbox, runtime: &Handle, queue: &Receive
 }
 
 fn answer(shared: &Arc<Shared>, outbox: &Outbox, turns: Vec<Turn>, code: &mut KeptCode<'_>) {
-    for Turn { request, token, in_hand, short } in turns {
+    for Turn { request, token, in_flight, short } in turns {
         let answer = shared.registry.observer.turn(request, |request| code.turn(request, short, token));
-        perform::put(shared, outbox, Answered::Turn(answer, in_hand));
+        perform::put(shared, outbox, Answered::Turn(answer, in_flight));
     }
     outbox.flush();
 }

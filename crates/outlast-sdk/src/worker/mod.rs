@@ -314,8 +314,8 @@ mod tests {
     #[test]
     fn worker_with_duplicate_activity_names_does_not_start() {
         let worker = Worker::new("http://localhost:1").activity(payments::charge).activity(refunds::charge);
-        let Err(Error::Invalid(told)) = worker.start() else { panic!("one of them would be lost") };
-        assert_eq!(told, "two activities are named 'charge': rename one of them");
+        let Err(Error::Invalid(message)) = worker.start() else { panic!("one of them would be lost") };
+        assert_eq!(message, "two activities are named 'charge': rename one of them");
     }
 
     #[test]

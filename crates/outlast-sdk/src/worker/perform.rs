@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::backoff::Backoff;
 use super::batched::{Answered, Outbox, Unsent};
-use super::keeper::{Keeper, Turn};
+use super::keeper::{StickyThread, Turn};
 use super::session::Shared;
 use crate::activity::{ActivityContext, Guarded};
 use crate::client::history;
@@ -24,7 +24,7 @@ use crate::entity::batch::{self, Batch};
 use crate::failure::Failure;
 
 /// Held by each task with a work item in flight.
-pub(super) type InHand = mpsc::Sender<()>;
+pub(super) type InFlightGuard = mpsc::Sender<()>;
 
 /// Selects the call that abandons a work item.
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +35,7 @@ pub(super) enum Kind {
 }
 
 /// How long a response is retried before it counts as lost.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(120);
+const RESPONSE_RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum backoff between those retries.
 const ANSWER_DELAY_MAX: Duration = Duration::from_secs(5);
 /// How long reading one streamed history may take.
@@ -43,11 +43,11 @@ const HISTORY_DEADLINE: Duration = Duration::from_secs(60);
 
 /// How responses reach the server.
 #[derive(Clone)]
-pub(super) enum Way {
+pub(super) enum ResponseChannel {
     /// One call per response. The receiver signals that the stream closed and its turns will be redelivered.
     Calls(watch::Receiver<()>),
     /// The batched stream, and its sticky execution thread.
-    Stream(Outbox, Keeper),
+    Stream(Outbox, StickyThread),
 }
 
 /// Runs a turn once its history is available, and sends the response.
@@ -55,19 +55,19 @@ pub(super) fn turn(
     shared: &Arc<Shared>,
     request: pb::OrchestratorRequest,
     token: String,
-    (in_hand, way): (InHand, &Way),
+    (in_flight, way): (InFlightGuard, &ResponseChannel),
 ) {
     if !request.requires_history_streaming {
-        return run_turn(shared, request, token, (in_hand, way));
+        return run_turn(shared, request, token, (in_flight, way));
     }
     let (shared, way) = (Arc::clone(shared), way.clone());
     tokio::spawn(async move {
         match fetch_history(&shared, request).await {
-            Ok(request) => run_turn(&shared, request, token, (in_hand, &way)),
+            Ok(request) => run_turn(&shared, request, token, (in_flight, &way)),
             Err(status) => {
                 tracing::warn!(%status, "cannot fetch the history; abandoning the turn");
                 abandon(&shared, Kind::Turn, token).await;
-                drop(in_hand);
+                drop(in_flight);
             }
         }
     });
@@ -77,26 +77,30 @@ fn run_turn(
     shared: &Arc<Shared>,
     request: pb::OrchestratorRequest,
     token: String,
-    (in_hand, way): (InHand, &Way),
+    (in_flight, way): (InFlightGuard, &ResponseChannel),
 ) {
-    if let (Way::Stream(outbox, keeper), true) = (way, Keep::of(&request).is_some()) {
-        return keeper.run(shared, outbox, vec![Turn { request, token, in_hand, short: None }]);
+    if let (ResponseChannel::Stream(outbox, cache), true) = (way, Keep::of(&request).is_some()) {
+        return cache.run(shared, outbox, vec![Turn { request, token, in_flight, short: None }]);
     }
     let answer = shared.registry.turn(request, token);
-    answer_turn(shared, answer, (in_hand, way));
+    answer_turn(shared, answer, (in_flight, way));
 }
 
-fn answer_turn(shared: &Arc<Shared>, answer: pb::OrchestratorResponse, (in_hand, way): (InHand, &Way)) {
+fn answer_turn(
+    shared: &Arc<Shared>,
+    answer: pb::OrchestratorResponse,
+    (in_flight, way): (InFlightGuard, &ResponseChannel),
+) {
     match way {
-        Way::Stream(outbox, _) => {
-            put(shared, outbox, Answered::Turn(answer, in_hand));
+        ResponseChannel::Stream(outbox, _) => {
+            put(shared, outbox, Answered::Turn(answer, in_flight));
             outbox.flush();
         }
-        Way::Calls(stream_gone) => {
+        ResponseChannel::Calls(stream_gone) => {
             let (shared, stream_gone) = (Arc::clone(shared), stream_gone.clone());
             tokio::spawn(async move {
                 call_with_turn(&shared, answer, stream_gone).await;
-                drop(in_hand);
+                drop(in_flight);
             });
         }
     }
@@ -110,13 +114,13 @@ pub(super) fn put(shared: &Arc<Shared>, outbox: &Outbox, answer: Answered) {
     let shared = Arc::clone(shared);
     tokio::spawn(async move {
         match answer {
-            Answered::Turn(answer, _in_hand) => {
+            Answered::Turn(answer, _in_flight) => {
                 // The token outlives the stream, and a large response is worth retrying.
-                let (_lives, gone) = watch::channel(());
+                let (_alive, gone) = watch::channel(());
                 call_with_turn(&shared, answer, gone).await;
             }
-            Answered::Activity(answer, _in_hand) => call_with_activity(&shared, answer).await,
-            Answered::Batch(answer, _in_hand) => call_with_batch(&shared, answer).await,
+            Answered::Activity(answer, _in_flight) => call_with_activity(&shared, answer).await,
+            Answered::Batch(answer, _in_flight) => call_with_batch(&shared, answer).await,
         }
     });
 }
@@ -180,7 +184,7 @@ pub(super) fn activity(
     shared: &Arc<Shared>,
     mut request: pb::ActivityRequest,
     token: String,
-    (in_hand, way): (InHand, &Way),
+    (in_flight, way): (InFlightGuard, &ResponseChannel),
 ) {
     let (shared, way) = (Arc::clone(shared), way.clone());
     let input = request.input.take();
@@ -189,11 +193,11 @@ pub(super) fn activity(
         let permit = shared.activities.acquire().await;
         // The server redelivers it. Starting it anyway would grow the backlog with each lost stream.
         match &way {
-            Way::Calls(stream) if stream.has_changed().is_err() => {
-                return give_back(&shared, Kind::Activity, token);
+            ResponseChannel::Calls(stream) if stream.has_changed().is_err() => {
+                return abandon_item(&shared, Kind::Activity, token);
             }
-            Way::Stream(outbox, _) if outbox.has_ended() => return,
-            Way::Calls(_) | Way::Stream(..) => {}
+            ResponseChannel::Stream(outbox, _) if outbox.has_ended() => return,
+            ResponseChannel::Calls(_) | ResponseChannel::Stream(..) => {}
         }
         let task = (context.instance_id.clone(), context.task_id);
         let started = shared.registry.observer.activity_started(&context.name);
@@ -212,19 +216,19 @@ pub(super) fn activity(
         };
         drop((running, permit));
         shared.registry.observer.activity_done(started, result.is_err());
-        let answered = Answered::Activity(response(task, token, result), in_hand);
+        let answered = Answered::Activity(response(task, token, result), in_flight);
         let left = match way {
-            Way::Stream(outbox, _) => {
+            ResponseChannel::Stream(outbox, _) => {
                 outbox.put(answered).map(|()| outbox.flush()).err().map(|unsent| match *unsent {
                     Unsent::TooLarge(answered) | Unsent::Late(answered) => answered,
                 })
             }
-            Way::Calls(_) => Some(answered),
+            ResponseChannel::Calls(_) => Some(answered),
         };
-        if let Some(Answered::Activity(answer, in_hand)) = left {
+        if let Some(Answered::Activity(answer, in_flight)) = left {
             // Boxed, because the call's future is large and rarely needed with a batched stream.
             Box::pin(call_with_activity(&shared, answer)).await;
-            drop(in_hand);
+            drop(in_flight);
         }
     });
 }
@@ -296,7 +300,12 @@ fn is_too_much(code: Code) -> bool {
 /// Spawns an entity batch and sends its response.
 ///
 /// A lost batch is redelivered unchanged, since it has no effect until the server commits it.
-pub(super) fn entity(shared: &Arc<Shared>, batch: Batch, token: String, (in_hand, way): (InHand, &Way)) {
+pub(super) fn entity(
+    shared: &Arc<Shared>,
+    batch: Batch,
+    token: String,
+    (in_flight, way): (InFlightGuard, &ResponseChannel),
+) {
     let (shared, way) = (Arc::clone(shared), way.clone());
     tokio::spawn(async move {
         let mut answer = tokio::select! {
@@ -306,13 +315,13 @@ pub(super) fn entity(shared: &Arc<Shared>, batch: Batch, token: String, (in_hand
         };
         answer.completion_token = token;
         match way {
-            Way::Stream(outbox, _) => {
-                put(&shared, &outbox, Answered::Batch(answer, in_hand));
+            ResponseChannel::Stream(outbox, _) => {
+                put(&shared, &outbox, Answered::Batch(answer, in_flight));
                 outbox.flush();
             }
-            Way::Calls(_) => {
+            ResponseChannel::Calls(_) => {
                 call_with_batch(&shared, answer).await;
-                drop(in_hand);
+                drop(in_flight);
             }
         }
     });
@@ -325,8 +334,9 @@ async fn call_with_batch(shared: &Shared, answer: pb::EntityBatchResult) {
     if is_too_much(status.code()) {
         // The server may not have read the token, and would keep this worker's slot occupied.
         let failed = batch::failed(Failure::new("ResultRefused", status.message()));
-        let told = Answer::Entity(pb::EntityBatchResult { completion_token, ..failed }).offer(shared).await;
-        told.unwrap_or_else(|status| batch_refused(&status));
+        let response =
+            Answer::Entity(pb::EntityBatchResult { completion_token, ..failed }).offer(shared).await;
+        response.unwrap_or_else(|status| batch_refused(&status));
     }
 }
 
@@ -368,7 +378,7 @@ impl Answer {
         let mut backoff = Backoff::capped(ANSWER_DELAY_MAX);
         loop {
             let Err(status) = self.send(shared).await else { return Ok(()) };
-            if !may_pass(status.code()) || begun.elapsed() > ANSWER_PATIENCE {
+            if !may_pass(status.code()) || begun.elapsed() > RESPONSE_RETRY_TIMEOUT {
                 return Err(status);
             }
             tokio::time::sleep(backoff.delay()).await;
@@ -390,7 +400,7 @@ pub(super) fn may_pass(code: Code) -> bool {
 }
 
 /// Abandons a work item without waiting for confirmation.
-pub(super) fn give_back(shared: &Arc<Shared>, kind: Kind, token: String) {
+pub(super) fn abandon_item(shared: &Arc<Shared>, kind: Kind, token: String) {
     let shared = Arc::clone(shared);
     tokio::spawn(async move { abandon(&shared, kind, token).await });
 }
@@ -454,19 +464,19 @@ pub(super) mod tests {
         let mut shared = shared(stopping);
         let waits = |_: ActivityContext, _: u32| std::future::pending::<Result<(), Failure>>();
         shared.registry.add_activity("waits".to_owned(), waits);
-        let (_lives, stream) = watch::channel(());
-        let (shared, way) = (Arc::new(shared), Way::Calls(stream));
-        let (in_hand, mut all_done) = mpsc::channel(1);
+        let (_alive, stream) = watch::channel(());
+        let (shared, way) = (Arc::new(shared), ResponseChannel::Calls(stream));
+        let (in_flight, mut all_done) = mpsc::channel(1);
         // The second waits for the first one's slot.
         for token in ["a", "b"] {
             let request =
                 pb::ActivityRequest { name: "waits".into(), input: Some("1".into()), ..Default::default() };
-            activity(&shared, request, token.to_owned(), (in_hand.clone(), &way));
+            activity(&shared, request, token.to_owned(), (in_flight.clone(), &way));
         }
         stop.send_replace(true);
         tokio::task::yield_now().await;
-        assert_eq!(in_hand.strong_count(), 3);
-        drop((stop, in_hand));
+        assert_eq!(in_flight.strong_count(), 3);
+        drop((stop, in_flight));
         assert_eq!(tokio::time::timeout(Duration::from_secs(60), all_done.recv()).await, Ok(None));
     }
 
@@ -476,21 +486,21 @@ pub(super) mod tests {
         let mut shared = shared(stopping);
         let waits = |_: ActivityContext, _: u32| std::future::pending::<Result<(), Failure>>();
         shared.registry.add_activity("waits".to_owned(), waits);
-        let (shared, (lives, stream)) = (Arc::new(shared), watch::channel(()));
+        let (shared, (alive, stream)) = (Arc::new(shared), watch::channel(()));
         let place = Arc::clone(&shared.activities).acquire_owned().await;
-        let (in_hand, mut all_done) = mpsc::channel(1);
+        let (in_flight, mut all_done) = mpsc::channel(1);
         let request =
             pb::ActivityRequest { name: "waits".into(), input: Some("1".into()), ..Default::default() };
-        activity(&shared, request, "a".to_owned(), (in_hand, &Way::Calls(stream)));
+        activity(&shared, request, "a".to_owned(), (in_flight, &ResponseChannel::Calls(stream)));
         tokio::task::yield_now().await;
-        drop((lives, place));
+        drop((alive, place));
         assert_eq!(tokio::time::timeout(Duration::from_secs(60), all_done.recv()).await, Ok(None));
     }
 
     #[test]
     fn response_futures_are_small() {
         let shared = shared(watch::channel(false).1);
-        let (_lives, gone) = watch::channel(());
+        let (_alive, gone) = watch::channel(());
         let turn = call_with_turn(&shared, pb::OrchestratorResponse::default(), gone);
         let activity = call_with_activity(&shared, pb::ActivityResponse::default());
         let sizes = [size_of_val(&turn), size_of_val(&activity)];

@@ -16,8 +16,8 @@ use tonic::{Code, Status, Streaming};
 use super::backoff::Backoff;
 use super::batched::{Batched, Outbox, Refused};
 use super::decode::{self, Delivery, StreamCodec};
-use super::keeper::{Keeper, Turn};
-use super::perform::{self, InHand, Way};
+use super::keeper::{StickyThread, Turn};
+use super::perform::{self, InFlightGuard, ResponseChannel};
 use super::{Limits, Protocol};
 use crate::client::Link;
 use crate::entity::batch::Batch;
@@ -57,31 +57,32 @@ pub(super) async fn run(
     connected: watch::Sender<bool>,
 ) {
     // Each work item in flight holds a clone, so the last drop means all work is finished.
-    let (in_hand, mut all_done) = mpsc::channel(1);
+    let (in_flight, mut all_done) = mpsc::channel(1);
     let mut backoff = Backoff::new();
     loop {
-        let ended =
-            Session { shared: &shared, in_hand: &in_hand, connected: &connected }.run(&mut stopping).await;
+        let ended = Session { shared: &shared, in_flight: &in_flight, connected: &connected }
+            .run(&mut stopping)
+            .await;
         connected.send_replace(false);
         let Ended::Lost { reason, was_open } = ended else { break };
         if was_open {
             backoff.reset();
         }
         let delay = backoff.delay();
-        shared.registry.observer.tell(&WorkerEvent::Disconnected { reason: &reason });
+        shared.registry.observer.emit(&WorkerEvent::Disconnected { reason: &reason });
         tracing::info!(reason, ?delay, "connection to the server lost; reconnecting");
         tokio::select! {
             biased;
-            () = told_to(&mut stopping) => break,
+            () = wait_for_stop(&mut stopping) => break,
             () = tokio::time::sleep(delay) => {}
         }
     }
-    drop(in_hand);
+    drop(in_flight);
     all_done.recv().await;
 }
 
 /// Waits for the stop signal, or for its sender to be dropped.
-async fn told_to(stopping: &mut watch::Receiver<bool>) {
+async fn wait_for_stop(stopping: &mut watch::Receiver<bool>) {
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
@@ -94,17 +95,19 @@ enum Items {
 }
 
 impl Items {
-    fn way(&self, stream_gone: watch::Receiver<()>) -> Way {
+    fn way(&self, stream_gone: watch::Receiver<()>) -> ResponseChannel {
         match self {
-            Self::Published(_) => Way::Calls(stream_gone),
-            Self::Batched(batched) => Way::Stream(batched.outbox.clone(), Keeper::default()),
+            Self::Published(_) => ResponseChannel::Calls(stream_gone),
+            Self::Batched(batched) => {
+                ResponseChannel::Stream(batched.outbox.clone(), StickyThread::default())
+            }
         }
     }
 }
 
 struct Session<'a> {
     shared: &'a Arc<Shared>,
-    in_hand: &'a InHand,
+    in_flight: &'a InFlightGuard,
     connected: &'a watch::Sender<bool>,
 }
 
@@ -112,25 +115,25 @@ impl Session<'_> {
     async fn run(&self, stopping: &mut watch::Receiver<bool>) -> Ended {
         let mut items = tokio::select! {
             biased;
-            () = told_to(stopping) => return Ended::Stopped,
+            () = wait_for_stop(stopping) => return Ended::Stopped,
             opened = self.open() => match opened {
                 Ok(items) => items,
                 Err(status) => return Ended::Lost { reason: describe(&status), was_open: false },
             },
         };
         self.connected.send_replace(true);
-        self.shared.registry.observer.tell(&WorkerEvent::Connected);
+        self.shared.registry.observer.emit(&WorkerEvent::Connected);
         let (_stream_lives, stream_gone) = watch::channel(());
         let way = items.way(stream_gone);
-        let mut silence = Silence::new(self.shared.limits.silence_max);
-        let mut stop = pin!(told_to(stopping));
+        let mut idle_timer = Silence::new(self.shared.limits.silence_max);
+        let mut stop = pin!(wait_for_stop(stopping));
         let ended = loop {
             tokio::select! {
                 biased;
-                () = &mut stop => break self.drain(&mut items, &mut silence).await,
+                () = &mut stop => break self.drain(&mut items, &mut idle_timer).await,
                 came = self.next(&mut items) => match came {
                     Ok(Some(came)) => {
-                        silence.broken();
+                        idle_timer.broken();
                         self.take_all(came, &way);
                     }
                     Ok(None) => {
@@ -138,14 +141,14 @@ impl Session<'_> {
                     }
                     Err(status) => break Ended::Lost { reason: describe(&status), was_open: true },
                 },
-                () = silence.too_long() => {
+                () = idle_timer.too_long() => {
                     break Ended::Lost { reason: "idle timeout expired".to_owned(), was_open: true };
                 }
             }
         };
         if let Items::Batched(batched) = &items {
-            for (answer, in_hand) in batched.end() {
-                self.bring(answer, in_hand);
+            for (answer, in_flight) in batched.end() {
+                self.resend_result(answer, in_flight);
             }
         }
         ended
@@ -158,7 +161,7 @@ impl Session<'_> {
         if self.shared.limits.protocol == Protocol::Best {
             let opened = tokio::time::timeout(
                 link.deadline,
-                Batched::open(link, self.wishes(), self.shared.limits.sticky),
+                Batched::open(link, self.work_items_request(), self.shared.limits.sticky),
             );
             match opened.await.map_err(late)? {
                 Err(status) if status.code() == Code::Unimplemented => {}
@@ -167,8 +170,11 @@ impl Session<'_> {
         }
         let (mut grpc, path) =
             (link.grpc(), PathAndQuery::from_static("/TaskHubSidecarService/GetWorkItems"));
-        let items =
-            grpc.server_streaming(link.opening(self.wishes()), path, StreamCodec::new(decode::delivery));
+        let items = grpc.server_streaming(
+            link.opening(self.work_items_request()),
+            path,
+            StreamCodec::new(decode::delivery),
+        );
         let items = tokio::time::timeout(link.deadline, items).await.map_err(late)??;
         Ok(Items::Published(items.into_inner()))
     }
@@ -188,13 +194,13 @@ impl Session<'_> {
     fn refused(&self, refused: Refused) {
         let shared = Arc::clone(self.shared);
         match refused {
-            Refused::Activity { answer, in_hand, status } if perform::may_pass(status.code()) => {
-                self.bring(*answer, in_hand);
+            Refused::Activity { answer, in_flight, status } if perform::may_pass(status.code()) => {
+                self.resend_result(*answer, in_flight);
             }
-            Refused::Activity { answer, in_hand, status } => {
+            Refused::Activity { answer, in_flight, status } => {
                 tokio::spawn(async move {
                     perform::activity_refused(&shared, *answer, status).await;
-                    drop(in_hand);
+                    drop(in_flight);
                 });
             }
             Refused::Batch { status } => perform::batch_refused(&status),
@@ -205,15 +211,15 @@ impl Session<'_> {
     }
 
     /// Resends an activity result that the stream did not deliver.
-    fn bring(&self, answer: pb::ActivityResponse, in_hand: InHand) {
+    fn resend_result(&self, answer: pb::ActivityResponse, in_flight: InFlightGuard) {
         let shared = Arc::clone(self.shared);
         tokio::spawn(async move {
             perform::call_with_activity(&shared, answer).await;
-            drop(in_hand);
+            drop(in_flight);
         });
     }
 
-    fn wishes(&self) -> pb::GetWorkItemsRequest {
+    fn work_items_request(&self) -> pb::GetWorkItemsRequest {
         let Shared { registry, limits, .. } = self.shared.as_ref();
         let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
         let orchestrations = registry.orchestrations.keys().map(|name| pb::OrchestrationFilter {
@@ -235,8 +241,8 @@ impl Session<'_> {
         }
     }
 
-    fn take_all(&self, deliveries: Vec<Delivery>, way: &Way) {
-        let Way::Stream(outbox, keeper) = way else {
+    fn take_all(&self, deliveries: Vec<Delivery>, way: &ResponseChannel) {
+        let ResponseChannel::Stream(outbox, cache) = way else {
             return deliveries.into_iter().for_each(|delivery| self.take(delivery.item, way));
         };
         let mut turns = Vec::with_capacity(deliveries.iter().filter(|it| it.short.is_some()).count());
@@ -246,32 +252,32 @@ impl Session<'_> {
                     request: Some(Item::OrchestratorRequest(request)),
                     completion_token: token,
                 } if short.is_some() && !request.requires_history_streaming => {
-                    turns.push(Turn { request, token, in_hand: self.in_hand.clone(), short });
+                    turns.push(Turn { request, token, in_flight: self.in_flight.clone(), short });
                 }
                 item => self.take(item, way),
             }
         }
         if !turns.is_empty() {
-            keeper.run(self.shared, outbox, turns);
+            cache.run(self.shared, outbox, turns);
         }
     }
 
-    fn take(&self, item: pb::WorkItem, way: &Way) {
+    fn take(&self, item: pb::WorkItem, way: &ResponseChannel) {
         let token = item.completion_token;
         match item.request {
             Some(Item::OrchestratorRequest(request)) => {
-                perform::turn(self.shared, request, token, (self.in_hand.clone(), way));
+                perform::turn(self.shared, request, token, (self.in_flight.clone(), way));
             }
             Some(Item::ActivityRequest(request)) => {
-                perform::activity(self.shared, request, token, (self.in_hand.clone(), way));
+                perform::activity(self.shared, request, token, (self.in_flight.clone(), way));
             }
             Some(Item::EntityRequest(request)) => {
                 let batch = Batch::from_v1(request);
-                perform::entity(self.shared, batch, token, (self.in_hand.clone(), way));
+                perform::entity(self.shared, batch, token, (self.in_flight.clone(), way));
             }
             Some(Item::EntityRequestV2(request)) => {
                 let batch = Batch::from_v2(request);
-                perform::entity(self.shared, batch, token, (self.in_hand.clone(), way));
+                perform::entity(self.shared, batch, token, (self.in_flight.clone(), way));
             }
             Some(Item::HealthPing(_)) | None => {}
         }
@@ -279,26 +285,26 @@ impl Session<'_> {
 
     /// Keeps the stream open while work is in flight, because closing it would make the server reassign that
     /// work. New work items are abandoned.
-    async fn drain(&self, items: &mut Items, silence: &mut Silence) -> Ended {
+    async fn drain(&self, items: &mut Items, idle_timer: &mut Silence) -> Ended {
         let outbox = match &*items {
             Items::Published(_) => None,
             Items::Batched(batched) => Some(batched.outbox.clone()),
         };
         outbox.iter().for_each(Outbox::leave);
         // The reconnect loop holds one handle. The others belong to work in flight.
-        while self.in_hand.strong_count() > 1 {
+        while self.in_flight.strong_count() > 1 {
             tokio::select! {
                 biased;
                 came = self.next(items) => match came {
                     Ok(Some(came)) => {
-                        silence.broken();
+                        idle_timer.broken();
                         came.into_iter().for_each(|delivery| self.refuse(delivery.item, outbox.as_ref()));
                     }
                     Ok(None) | Err(_) => return Ended::Stopped,
                 },
                 // Unacknowledged results are resent by unary calls.
-                () = silence.too_long() => return Ended::Stopped,
-                () = tokio::time::sleep(DRAIN_LOOK) => {}
+                () = idle_timer.too_long() => return Ended::Stopped,
+                () = tokio::time::sleep(DRAIN_POLL_INTERVAL) => {}
             }
         }
         Ended::Stopped
@@ -312,14 +318,14 @@ impl Session<'_> {
             Some(Item::HealthPing(_)) | None => return,
         };
         match outbox {
-            Some(outbox) => outbox.give_back(item.completion_token),
-            None => perform::give_back(self.shared, kind, item.completion_token),
+            Some(outbox) => outbox.abandon_item(item.completion_token),
+            None => perform::abandon_item(self.shared, kind, item.completion_token),
         }
     }
 }
 
 /// Interval at which a draining worker checks whether its work is done.
-const DRAIN_LOOK: std::time::Duration = std::time::Duration::from_millis(10);
+const DRAIN_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// A watchdog that costs a clock reading per item and a timer per period, not a timer per item.
 struct Silence {
@@ -367,9 +373,9 @@ mod tests {
         let body = http_body_util::StreamBody::new(pending::<Result<Frame<prost::bytes::Bytes>, Status>>());
         let reader = StreamCodec::<(), _>::new(decode::delivery);
         let mut items = Items::Published(Streaming::new_request(reader, body, None, None));
-        let (in_hand, connected) = (mpsc::channel(1).0, watch::channel(true).0);
-        let _unsettled = in_hand.clone();
-        let session = Session { shared: &shared, in_hand: &in_hand, connected: &connected };
+        let (in_flight, connected) = (mpsc::channel(1).0, watch::channel(true).0);
+        let _unsettled = in_flight.clone();
+        let session = Session { shared: &shared, in_flight: &in_flight, connected: &connected };
         let (limit, began) = (shared.limits.silence_max, Instant::now());
         let drained = tokio::time::timeout(2 * limit, session.drain(&mut items, &mut Silence::new(limit)))
             .await

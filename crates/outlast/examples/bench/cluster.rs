@@ -52,8 +52,8 @@ fn directory(node: &str) -> PathBuf {
 /// The hub's partitions, as a node lists them.
 pub(crate) fn listed(node: &Server) -> anyhow::Result<Vec<Value>> {
     let answer = node.get("/api/v1/hubs/default/partitions")?;
-    let told: Value = serde_json::from_str(answer.split_once("\r\n\r\n").context("a body")?.1)?;
-    told["partitions"].as_array().cloned().context("a list of partitions")
+    let body: Value = serde_json::from_str(answer.split_once("\r\n\r\n").context("a body")?.1)?;
+    body["partitions"].as_array().cloned().context("a list of partitions")
 }
 
 /// Polls until `found` returns a value.

@@ -82,7 +82,7 @@ impl Server {
 
     /// The output of `outlast status`, even if the server is not ready.
     pub(crate) fn status(&self) -> anyhow::Result<Value> {
-        said(&["--server", &format!("http://{}", self.http), "status"], &[0, UNAVAILABLE])
+        json_output(&["--server", &format!("http://{}", self.http), "status"], &[0, UNAVAILABLE])
     }
 
     /// Shuts it down gracefully and keeps its data.
@@ -208,11 +208,11 @@ pub(crate) fn fresh_directory() -> PathBuf {
 
 /// Runs a CLI command and returns its JSON.
 pub(crate) fn outlast(arguments: &[&str]) -> anyhow::Result<Value> {
-    said(arguments, &[0])
+    json_output(arguments, &[0])
 }
 
 /// The JSON of a command that must exit with one of these codes.
-fn said(arguments: &[&str], ends: &[i32]) -> anyhow::Result<Value> {
+fn json_output(arguments: &[&str], ends: &[i32]) -> anyhow::Result<Value> {
     let done = Command::new(binary()?).args(["--quiet", "-o", "json"]).args(arguments).output()?;
     let why = String::from_utf8_lossy(&done.stderr);
     let is_fine = done.status.code().is_some_and(|code| ends.contains(&code));

@@ -158,7 +158,7 @@ async fn run_child(
     loop {
         tokio::select! {
             biased;
-            () = super::told(&mut signals.interrupt, &mut signals.terminate) => {
+            () = super::wait_for_signal(&mut signals.interrupt, &mut signals.terminate) => {
                 signals.is_stopping = true;
                 let _exited = pid.map(|pid| kill_process(pid, Signal::TERM));
             }

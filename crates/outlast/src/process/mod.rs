@@ -64,15 +64,15 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     let mut terminate = signal(SignalKind::terminate()).map_err(system)?;
     // Tools that rotate logs or renew certificates send this. Only at a terminal does it mean that the owner has gone.
     let is_at_terminal = std::io::stdin().is_terminal() || std::io::stderr().is_terminal();
-    let _unheeded = (!is_at_terminal).then(|| signal(SignalKind::hangup())).transpose().map_err(system)?;
+    let _ignored = (!is_at_terminal).then(|| signal(SignalKind::hangup())).transpose().map_err(system)?;
     // SIGXFSZ would kill the process silently. With a handler, the write fails and is reported.
-    let _unheeded = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map_err(system)?;
+    let _ignored = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map_err(system)?;
     let server = tokio::select! {
         biased;
-        started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| trouble::tell(&error, data))?,
-        () = told(&mut interrupt, &mut terminate) => return Ok(Stopped::Exit(Exit::Interrupted)),
+        started = Server::start(loaded.config, Platform { calm: Allocator::give_back, ..Platform::real() }) => started.map_err(|error| trouble::startup_failure(&error, data))?,
+        () = wait_for_signal(&mut interrupt, &mut terminate) => return Ok(Stopped::Exit(Exit::Interrupted)),
     };
-    if server.locks_everybody_out().await {
+    if server.rejects_all_callers().await {
         server.stop().await.map_err(|error| trouble::at_the_end(&error.to_string()))?;
         return Err(trouble::locked_out(data));
     }
@@ -87,7 +87,7 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     };
     if let Err(error) = endpoints.write(data) {
         // The server is fine; only commands that look for it here will not find it.
-        say(format!("{}: {error}", Endpoints::path(data).display()));
+        print_in_background(format!("{}: {error}", Endpoints::path(data).display()));
     }
     if !is_quiet {
         welcome(&endpoints, data);
@@ -98,22 +98,22 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     let node = Arc::clone(server.node());
     let mut outcome = tokio::select! {
         biased;
-        () = told(&mut interrupt, &mut terminate) => Ok(Stopped::Exit(Exit::Done)),
+        () = wait_for_signal(&mut interrupt, &mut terminate) => Ok(Stopped::Exit(Exit::Done)),
         () = node.crash_requested() => Err(crash()),
         said = server.broken() => Err(trouble::broken(&said)),
         () = agent::run(&node, binaries.clone()) => Ok(Stopped::Restart),
     };
     drop(node);
     endpoints.remove(data);
-    let patience = server.stops_within();
+    let timeout = server.stops_within();
     tokio::select! {
         biased;
         stopped = server.stop() => stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?,
-        () = told(&mut interrupt, &mut terminate) => {
-            say("second signal received, stopping immediately".to_owned());
+        () = wait_for_signal(&mut interrupt, &mut terminate) => {
+            print_in_background("second signal received, stopping immediately".to_owned());
             outcome = outcome.map(|_| Stopped::Exit(Exit::Done));
         }
-        () = tokio::time::sleep(patience) => return Err(trouble::stands_still(patience)),
+        () = tokio::time::sleep(timeout) => return Err(trouble::stands_still(timeout)),
     }
     outcome
 }
@@ -132,12 +132,12 @@ fn crash() -> Failed {
 /// Does nothing unless the service manager has set `NOTIFY_SOCKET`.
 fn notify_systemd(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
-        say(format!("cannot notify systemd: {error}"));
+        print_in_background(format!("cannot notify systemd: {error}"));
     }
 }
 
 /// Waits for SIGINT or SIGTERM.
-async fn told(interrupt: &mut Signal, terminate: &mut Signal) {
+async fn wait_for_signal(interrupt: &mut Signal, terminate: &mut Signal) {
     tokio::select! {
         biased;
         _ = terminate.recv() => {}
@@ -163,11 +163,11 @@ fn welcome(endpoints: &Endpoints, data: &Path) {
             "  note  unoptimised build: use `cargo build --release` for production and benchmarks".to_owned(),
         );
     }
-    say(lines.join("\n"));
+    print_in_background(lines.join("\n"));
 }
 
 /// Prints on a blocking thread, so that a full pipe cannot stop the node from handling signals.
-fn say(text: String) {
+fn print_in_background(text: String) {
     drop(tokio::task::spawn_blocking(move || note(&text)));
 }
 

@@ -12,7 +12,7 @@ use runtime::observe::codes::{self, Code};
 use server::Error;
 
 /// A server that did not start.
-pub(super) fn tell(error: &Error, data: &Path) -> Failed {
+pub(super) fn startup_failure(error: &Error, data: &Path) -> Failed {
     match error {
         Error::Bind(bind) => {
             let happened = format!("cannot listen on {} ({}): {}", bind.address, bind.setting, bind.why);
@@ -60,23 +60,23 @@ pub(super) fn locked_out(data: &Path) -> Failed {
 }
 
 /// A server that has stopped because one of its tasks did.
-pub(super) fn broken(said: &str) -> Failed {
-    Failed::new(Exit::Failure, &codes::TASK_ENDED, format!("the server stopped because of a bug: {said}"))
+pub(super) fn broken(message: &str) -> Failed {
+    Failed::new(Exit::Failure, &codes::TASK_ENDED, format!("the server stopped because of a bug: {message}"))
         .not_happened("no acknowledged write was lost")
         .next("restart the server, and report the bug with the log lines above")
 }
 
 /// A graceful shutdown that failed.
-pub(super) fn at_the_end(said: &str) -> Failed {
-    Failed::new(Exit::Failure, &codes::LOG_POISONED, format!("shutdown failed: {said}"))
+pub(super) fn at_the_end(message: &str) -> Failed {
+    Failed::new(Exit::Failure, &codes::LOG_POISONED, format!("shutdown failed: {message}"))
         .not_happened("no acknowledged write was lost")
         .next("restart the server: it recovers from disk, or reports why it cannot")
 }
 
 /// A graceful shutdown that timed out.
 pub(super) fn stands_still(waited: Duration) -> Failed {
-    let said = format!("shutdown timed out: the data files were not closed within {} s", waited.as_secs());
-    Failed::new(Exit::Failure, &codes::STALLED, said)
+    let message = format!("shutdown timed out: the data files were not closed within {} s", waited.as_secs());
+    Failed::new(Exit::Failure, &codes::STALLED, message)
         .not_happened("no acknowledged write was lost")
         .next("check that the disk responds, then restart the server: it recovers from its write-ahead log")
 }

@@ -119,14 +119,14 @@ fn server(scratch: &Scratch) -> Server {
 /// The number of successful instance requests below this path.
 fn answered_well(server: &Server, below: &str) -> u64 {
     let route = format!("route=\"{below}instances/{{id}}");
-    let is_meant = |line: &&String| {
+    let is_match = |line: &&String| {
         line.starts_with("outlast_http_requests_total{")
             && line.contains(&route)
             && line.contains("status=\"20")
     };
     let counted = server.metrics();
     let counts =
-        counted.iter().filter(is_meant).filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
+        counted.iter().filter(is_match).filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
     counts.sum()
 }
 
@@ -147,13 +147,13 @@ fn holds(place: &str, instances: &str) {
     let folder = scratch.join("schemathesis");
     std::fs::create_dir_all(&folder).expect("the scratch directory can be written to");
     schemathesis.current_dir(folder);
-    let said = Program::start(&mut schemathesis).may_take(GENERATING).succeeded();
-    assert!(said.contains("No issues found"), "{said}");
+    let output = Program::start(&mut schemathesis).may_take(GENERATING).succeeded();
+    assert!(output.contains("No issues found"), "{output}");
     // The server has survived all requests.
     server.ask(&["status"]);
     // The requests hit existing instances, not only invented ids.
-    let well = answered_well(&server, &format!("{place}{instances}"));
-    assert!(well >= ANSWERED_WELL_MIN, "only {well} requests about instances were answered well");
+    let successes = answered_well(&server, &format!("{place}{instances}"));
+    assert!(successes >= ANSWERED_WELL_MIN, "only {successes} requests about instances succeeded");
 }
 
 #[test]

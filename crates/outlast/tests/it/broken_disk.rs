@@ -58,8 +58,8 @@ fn a_flipped_bit_in_the_log_is_refused_with_file_and_position() {
     let middle = (used / 2..).find(|at| bytes[usize::try_from(*at).unwrap()] != 0).unwrap();
     flip(&segment, middle);
     let name = segment.file_name().expect("a segment has a name").to_string_lossy().into_owned();
-    let said = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(1);
-    assert!(said.contains(&name) && said.contains("outlast doctor"), "{said}");
+    let output = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(1);
+    assert!(output.contains(&name) && output.contains("outlast doctor"), "{output}");
     let advice = Program::start(outlast().args(["doctor", "--data"]).arg(&data)).failed_with(NOT_PASSED);
     assert!(advice.contains(&name) && advice.contains("position"), "{advice}");
     assert!(advice.contains("outlast cluster restore"), "{advice}");
@@ -74,24 +74,24 @@ fn node_whose_wal_was_removed_stops_acknowledging_and_reports_why() {
     let data = scratch.join("data");
     let server = Server::start_with(&data, &[("OUTLAST_HUBS__PARTITIONS", "1")]);
     server.ask(&["instance", "start", "order"]);
-    std::fs::remove_dir_all(data.join("log")).expect("somebody cleans up");
+    std::fs::remove_dir_all(data.join("log")).expect("the files can be removed");
     let start = || server.outlast(&["instance", "start", "order"]);
     assert!(!start().ended().success());
-    until_it_is(|| server.get("/readyz"), |said| said.contains(" 503 ") && said.contains("OL-S001"));
-    let said = start().failed_with(UNAVAILABLE);
-    assert!(said.contains("OL-4005") && said.contains("WAL segment was moved"), "{said}");
+    until_it_is(|| server.get("/readyz"), |output| output.contains(" 503 ") && output.contains("OL-S001"));
+    let output = start().failed_with(UNAVAILABLE);
+    assert!(output.contains("OL-4005") && output.contains("WAL segment was moved"), "{output}");
     assert!(server.outlast(&["status"]).failed_with(UNAVAILABLE).contains("NOT READY"));
 }
 
 #[test]
 fn a_node_whose_directory_is_swapped_for_a_copy_acknowledges_nothing_that_the_copy_lacks() {
     let scratch = Scratch::new();
-    let (data, aside) = (scratch.join("data"), scratch.join("data.old"));
+    let (data, moved_path) = (scratch.join("data"), scratch.join("data.old"));
     let mut server = Server::start_with(&data, &[("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1h")]);
     server.ask(&["instance", "start", "order", "--id", "before"]);
     server.signal("STOP");
-    std::fs::rename(&data, &aside).expect("somebody moves to a larger disk");
-    Program::start(std::process::Command::new("cp").arg("-a").args([&aside, &data])).succeeded();
+    std::fs::rename(&data, &moved_path).expect("the data can be moved");
+    Program::start(std::process::Command::new("cp").arg("-a").args([&moved_path, &data])).succeeded();
     server.signal("CONT");
     assert!(!server.outlast(&["instance", "start", "order"]).ended().success());
     until_it_is(|| server.log(), |log| log.contains("was moved, replaced or removed"));
@@ -142,8 +142,8 @@ fn single_node_resumes_after_salvaging_a_wal_with_only_obsolete_records_corrupt(
     let doctor = |more: &[&str]| Program::start(outlast().args(["doctor", "--data"]).arg(&data).args(more));
     let advice = doctor(&[]).failed_with(NOT_PASSED);
     assert!(advice.contains("all of them obsolete"), "{advice}");
-    let said = doctor(&["--salvage"]).succeeded();
-    assert!(said.contains("OL-S012"), "{said}");
+    let output = doctor(&["--salvage"]).succeeded();
+    assert!(output.contains("OL-S012"), "{output}");
     let server = Server::start(&data);
     for id in ["whose-record-rots", "later"] {
         server.ask(&["instance", "show", id]);
@@ -163,8 +163,8 @@ fn torn_last_write_is_not_corruption() {
     // Half a frame that was never acknowledged: what a power cut leaves of a write in flight.
     let mut at = &file;
     at.seek(SeekFrom::Start(used + 1)).expect("the log can be written");
-    let room = usize::try_from(length - used - 1).unwrap_or(usize::MAX);
-    at.write_all(&vec![0xa5; room.min(100)]).expect("the log can be written");
+    let remaining = usize::try_from(length - used - 1).unwrap_or(usize::MAX);
+    at.write_all(&vec![0xa5; remaining.min(100)]).expect("the log can be written");
     drop(file);
     Server::start(&data).ask(&["status"]);
 }

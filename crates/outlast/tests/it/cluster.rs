@@ -232,7 +232,7 @@ impl Cluster {
     }
 
     /// Runs a CLI command against a node. It must exit with this code.
-    pub(crate) fn ask_in_vain(&self, node: usize, arguments: &[&str], code: i32) -> String {
+    pub(crate) fn ask_expecting_exit(&self, node: usize, arguments: &[&str], code: i32) -> String {
         self.nodes[node].server().outlast(arguments).failed_with(code)
     }
 
@@ -286,8 +286,8 @@ impl Cluster {
             .args(["-o", "json", "--quiet", "cluster", verb, "--data"])
             .arg(&self.nodes[0].data)
             .args(more);
-        let said = Program::start(&mut command).succeeded();
-        serde_json::from_str::<Value>(&said).unwrap_or_else(|error| panic!("{error} in {said}"))
+        let output = Program::start(&mut command).succeeded();
+        serde_json::from_str::<Value>(&output).unwrap_or_else(|error| panic!("{error} in {output}"))
     }
 
     /// Adds a node. The first starts standalone, with data that must survive.
@@ -332,10 +332,14 @@ impl Cluster {
     pub(crate) fn does_without(&self, lost: &str, node: usize) {
         self.has_replaced(lost, node);
         until(|| {
-            let mut asked = self.nodes[node].server().outlast(&["node", "remove", lost, "--yes"]);
-            assert!(!asked.ended().success(), "{}", asked.transcript());
-            let said = asked.transcript();
-            if said.contains("has not reported whether it has queued writes") { Ok(()) } else { Err(said) }
+            let mut program = self.nodes[node].server().outlast(&["node", "remove", lost, "--yes"]);
+            assert!(!program.ended().success(), "{}", program.transcript());
+            let output = program.transcript();
+            if output.contains("has not reported whether it has queued writes") {
+                Ok(())
+            } else {
+                Err(output)
+            }
         });
     }
 
@@ -484,17 +488,17 @@ fn lone_survivor_reports_it_promptly_and_resumes_when_a_peer_returns() {
         let warnings = status["warnings"].as_array().cloned().unwrap_or_default();
         warnings.iter().filter_map(|warning| warning["code"].as_str().map(str::to_owned)).collect()
     };
-    let is_told =
+    let is_reported =
         |codes: &[String]| ["OL-5031", "OL-5032"].iter().all(|code| codes.iter().any(|c| c == code));
-    let told = (0..100).find_map(|_| {
-        let asked = Instant::now();
+    let reported = (0..100).find_map(|_| {
+        let sent_at = Instant::now();
         let status = alone.status();
-        let took = asked.elapsed();
+        let took = sent_at.elapsed();
         assert!(took < Duration::from_secs(5), "the status took {took:?}");
         // The node may still be applying the latest catalog update.
-        (is_told(&codes(&status)) && status["hubs"][1]["name"] == "default").then_some(status)
+        (is_reported(&codes(&status)) && status["hubs"][1]["name"] == "default").then_some(status)
     });
-    let status = told.expect("it is said that nobody leads, beside the hubs that were heard of");
+    let status = reported.expect("the status reports no leader and lists the cached hubs");
     assert_eq!(status["node"], "n3", "{status}");
     let stopped: Vec<&Value> =
         status["degraded"].as_array().expect("a list").iter().map(|it| &it["because"]).collect();
@@ -541,12 +545,12 @@ fn writes_queued_on_a_lone_survivor_outlive_its_restart_and_apply_once() {
 fn none_of_three_is_taken_out(cluster: &Cluster) {
     let listed = cluster.ask(1, &["node", "list"]);
     assert_eq!(listed["nodes"].as_array().map(Vec::len), Some(3), "{listed}");
-    let said = cluster.ask_in_vain(1, &["node", "drain", "n3"], 1);
-    assert!(said.contains("OL-2062") && said.contains("could not leave n3"), "{said}");
+    let output = cluster.ask_expecting_exit(1, &["node", "drain", "n3"], 1);
+    assert!(output.contains("OL-2062") && output.contains("could not leave n3"), "{output}");
     assert_eq!(cluster.ask(1, &["node", "drain", "n3", "--force"])["state"], "draining");
-    assert_eq!(cluster.ask(1, &["node", "drain", "n3"])["state"], "draining", "it is so already");
-    let said = cluster.ask_in_vain(1, &["node", "remove", "n3", "--yes"], 1);
-    assert!(said.contains("OL-2061") && said.contains("are placed on n3"), "{said}");
+    assert_eq!(cluster.ask(1, &["node", "drain", "n3"])["state"], "draining", "nothing changes");
+    let output = cluster.ask_expecting_exit(1, &["node", "remove", "n3", "--yes"], 1);
+    assert!(output.contains("OL-2061") && output.contains("are placed on n3"), "{output}");
     assert_eq!(cluster.ask(1, &["node", "resume", "n3"])["state"], "active");
 }
 
@@ -566,15 +570,15 @@ fn operator_moves_and_rebuilds_a_replica_and_removes_a_node() {
         until(|| {
             let arguments = arguments(&shown().0);
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-            let mut asked = cluster.nodes[1].server().outlast(&arguments);
-            let status = asked.ended();
+            let mut program = cluster.nodes[1].server().outlast(&arguments);
+            let status = program.ended();
             if status.success() {
                 return Ok(shown());
             }
-            let said = asked.transcript();
+            let output = program.transcript();
             // An unavailable catalog also means that nothing was changed.
-            assert!(said.contains("OL-2086") || status.code() == Some(UNAVAILABLE), "{said}");
-            Err(said)
+            assert!(output.contains("OL-2086") || status.code() == Some(UNAVAILABLE), "{output}");
+            Err(output)
         })
     };
     let on =
@@ -583,8 +587,9 @@ fn operator_moves_and_rebuilds_a_replica_and_removes_a_node() {
         let all = ["n1", "n2", "n3", "n4"].into_iter();
         all.filter(|name| !nodes.iter().any(|node| node == name)).collect::<String>()
     };
-    let said = cluster.ask_in_vain(1, &["partition", "add-replica", ATTIC, "0", "--on", &shown().0[0]], 1);
-    assert!(said.contains("OL-2086"), "{said}");
+    let output =
+        cluster.ask_expecting_exit(1, &["partition", "add-replica", ATTIC, "0", "--on", &shown().0[0]], 1);
+    assert!(output.contains("OL-2086"), "{output}");
     let (_, before) = shown();
     change(&|nodes| {
         let mut arguments = on("add-replica", &without(nodes));

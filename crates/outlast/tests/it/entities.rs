@@ -46,8 +46,8 @@ fn entity_start_replaces_a_finished_instance_only_if_configured_and_a_drop_is_lo
     for (settings, outputs) in [(replacing, "outputs [1, 3]"), (&[IN_ORDER], "outputs [1, 1]")] {
         let scratch = Scratch::new();
         let mut server = Server::start_with(&scratch.join("data"), settings);
-        let said = Program::start(python("entities.py").args(["jobs", &server.grpc()])).succeeded();
-        assert!(said.contains(outputs), "{said}");
+        let output = Program::start(python("entities.py").args(["jobs", &server.grpc()])).succeeded();
+        assert!(output.contains(outputs), "{output}");
         server.says("OL-3018");
     }
 }

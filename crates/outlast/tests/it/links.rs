@@ -99,7 +99,7 @@ fn isolated_node_disconnects_its_workers_so_their_balancer_reroutes() {
     let balancer = Net::new(vec!["chosen".to_owned()], |_, _| Duration::ZERO);
     let choose = |node| balancer.offer(0, [(0, cluster.grpc(node).parse().expect("an address"))].into());
     choose(0);
-    balancer.door(listener, 0, vec![0]);
+    balancer.load_balance(listener, 0, vec![0]);
     let mut health = Program::start(python("health.py").arg(cluster.grpc(0)));
     let mut shop = Shop::open_with(&cluster, orders_at(&cluster, "worker", &address), 1, "order");
     shop.worker.wait_for("its first turn", |line| line.contains("order-").then_some(()));
@@ -139,10 +139,10 @@ fn isolated_node_serves_stale_reads_with_their_age() {
     assert_eq!(shown["status"], "pending", "{shown}");
     let hub = cluster.ask(0, &["hub", "show", "default", "--local"]);
     assert_eq!((&hub["instances"]["pending"], age(&hub).is_some()), (&1.into(), true), "{hub}");
-    let said = cluster.ask_in_vain(0, &["instance", "show", "before", "--max-age", "4s"], 6);
-    assert!(said.contains("OL-4022"), "{said}");
+    let output = cluster.ask_expecting_exit(0, &["instance", "show", "before", "--max-age", "4s"], 6);
+    assert!(output.contains("OL-4022"), "{output}");
     net.isolate(&[0], false);
-    let mended = Instant::now();
-    let is_since = |age: u64| Duration::from_millis(age) < mended.elapsed();
+    let healed_at = Instant::now();
+    let is_since = |age: u64| Duration::from_millis(age) < healed_at.elapsed();
     seen(&cluster, 0, &[], |shown| age(shown).is_some_and(is_since) && ids(shown).len() == 2);
 }

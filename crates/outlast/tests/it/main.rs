@@ -8,7 +8,7 @@
 //! installed), `OUTLAST_GO` (the program that uses the Go SDK), and `OUTLAST_EXAMPLES` (where the Rust samples are built).
 //! The explorer's test also needs `OUTLAST_CHROMIUM` and `OUTLAST_BROWSER` (where Playwright is installed).
 
-#![expect(clippy::print_stderr, reason = "what a failed test says about itself")]
+#![expect(clippy::print_stderr, reason = "diagnostics of a failed test")]
 #![expect(clippy::unwrap_used, reason = "`allow-unwrap-in-tests` misses the helpers of an integration test")]
 
 mod api;

@@ -63,7 +63,7 @@ fn new_user_exposes_a_node_by_following_the_guide() {
     let mut server = Server::ready(&data, Program::start(&mut command));
     shell(&dir, &server.http(), credentials).succeeded();
 
-    let endpoints = std::fs::read_to_string(data.join("endpoints.json")).expect("it says where it listens");
+    let endpoints = std::fs::read_to_string(data.join("endpoints.json")).expect("it reports its address");
     let endpoints: Value = serde_json::from_str(&endpoints).expect("it is JSON");
     let port = |address: &Value| {
         address.as_str().and_then(|text| text.rsplit_once(':')).expect("a port").1.to_owned()
@@ -72,14 +72,14 @@ fn new_user_exposes_a_node_by_following_the_guide() {
     let open = format!("127.0.0.1:{}", port(&endpoints["http"][1]));
     let elsewhere = elsewhere.replace("127.0.0.1:4443", &open);
     assert!(shell(&dir, "", &elsewhere).succeeded().contains("orders"));
-    let nobody = elsewhere.replace("OUTLAST_TOKEN_FILE=ann.token", "");
-    assert!(shell(&dir, "", &nobody).failed_with(3).contains("OL-2070"));
+    let anonymous = elsewhere.replace("OUTLAST_TOKEN_FILE=ann.token", "");
+    assert!(shell(&dir, "", &anonymous).failed_with(3).contains("OL-2070"));
     let in_clear = elsewhere.replace(&format!("https://{open}"), "http://orders.invalid:4443");
     assert!(shell(&dir, "", &in_clear).failed_with(2).contains("the token unencrypted"));
     let unlimited = "outlast credential create bob --role operator --hub orders";
     assert!(shell(&dir, &server.http(), unlimited).failed_with(2).contains("--for-hub orders"));
-    let stranger = elsewhere.replace("OUTLAST_CA=ca.pem", "");
-    assert!(shell(&dir, "", &stranger).failed_with(6).contains("--ca FILE"));
+    let without_ca = elsewhere.replace("OUTLAST_CA=ca.pem", "");
+    assert!(shell(&dir, "", &without_ca).failed_with(6).contains("--ca FILE"));
 
     let address = format!("127.0.0.1:{}", port(&endpoints["grpc"][0]));
     let mut worker = python("secured.py");
@@ -90,11 +90,11 @@ fn new_user_exposes_a_node_by_following_the_guide() {
     let token = std::fs::read_to_string(dir.join("shop.token")).expect("it was made");
     let authority = std::fs::read_to_string(dir.join("ca.pem")).expect("it was made");
     let access =
-        Access::token(&token).and_then(|access| access.ca_certificate(&authority)).expect("they are good");
+        Access::token(&token).and_then(|access| access.ca_certificate(&authority)).expect("they are valid");
     let client = Client::new(&format!("https://{address}")).expect("an address").access(&access);
     let client = client.task_hub("orders").expect("a name");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    runtime.block_on(client.hello()).expect("the Rust SDK is let in too");
+    runtime.block_on(client.hello()).expect("the Rust SDK is admitted too");
 
     let audited = server.ask(&["audit", "list"]);
     let verbs: Vec<&str> = audited["deeds"]
@@ -129,8 +129,11 @@ fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
         shell(dir, "", &elsewhere.replace("outlast status", command))
     };
     let remove = "outlast hub remove old --confirm old";
-    assert!(by("bob", remove).failed_with(5).contains("OL-2083"), "it needs a second person");
-    assert!(by("bob", "outlast approval give 1").failed_with(1).contains("OL-2084"), "who is another one");
+    assert!(by("bob", remove).failed_with(5).contains("OL-2083"), "it needs two-person approval");
+    assert!(
+        by("bob", "outlast approval give 1").failed_with(1).contains("OL-2084"),
+        "the approver must differ"
+    );
     assert!(by("cid", "outlast approval list").succeeded().contains("remove-hub"));
     by("cid", "outlast approval give 1").succeeded();
     by("bob", remove).succeeded();

@@ -18,9 +18,9 @@ const NOT_FOUND: i32 = 4;
 pub(crate) const REFUSED_FOR_SAFETY: i32 = 5;
 
 #[track_caller]
-fn contains(said: &str, parts: &[&str]) {
+fn contains(output: &str, parts: &[&str]) {
     for part in parts {
-        assert!(said.contains(part), "`{part}` is not in:\n{said}");
+        assert!(output.contains(part), "`{part}` is not in:\n{output}");
     }
 }
 
@@ -29,11 +29,11 @@ fn two_servers_on_one_directory_are_refused() {
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let first = Server::start(&data);
-    let said = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(FAILURE);
-    contains(&said, &[&data.to_string_lossy(), &first.id().to_string()]);
-    std::fs::remove_file(data.join("log/lock")).expect("somebody takes it for stale");
-    let said = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(FAILURE);
-    contains(&said, &[&data.to_string_lossy(), "another process"]);
+    let output = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(FAILURE);
+    contains(&output, &[&data.to_string_lossy(), &first.id().to_string()]);
+    std::fs::remove_file(data.join("log/lock")).expect("it can be removed as if stale");
+    let output = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(FAILURE);
+    contains(&output, &[&data.to_string_lossy(), "another process"]);
     // The first one is not disturbed.
     first.ask(&["status"]);
 }
@@ -54,9 +54,9 @@ fn partly_failed_batch_reports_what_was_done() {
     for id in ["first", "last"] {
         server.ask(&["instance", "start", "nobody-runs-this", "--id", id]);
     }
-    let said =
+    let output =
         server.outlast(&["instance", "terminate", "first", "none", "last", "-y"]).failed_with(NOT_FOUND);
-    contains(&said, &["first", "1 of 3 succeeded; for \"none\", nothing was changed; 1 not attempted"]);
+    contains(&output, &["first", "1 of 3 succeeded; for \"none\", nothing was changed; 1 not attempted"]);
     let dry = server.outlast(&["lease", "silence", "default", "5s", "--dry-run"]).succeeded();
     contains(&dry, &["nothing was changed"]);
     server.outlast(&["instance", "list", "--status", ""]).failed_with(USAGE);
@@ -76,10 +76,10 @@ fn revoking_a_credential_or_rebuilding_a_replica_needs_confirmation() {
 fn explain_changes_nothing() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    let said = server.outlast(&["hub", "create", "orders", "--explain"]).succeeded();
-    contains(&said, &[&format!("POST {}/api/v1/hubs", server.http()), r#""name":"orders""#, "not sent"]);
-    let said = server.outlast(&["hub", "list", "--explain"]).succeeded();
-    assert!(said.contains("GET ") && !said.contains("orders"), "{said}");
+    let output = server.outlast(&["hub", "create", "orders", "--explain"]).succeeded();
+    contains(&output, &[&format!("POST {}/api/v1/hubs", server.http()), r#""name":"orders""#, "not sent"]);
+    let output = server.outlast(&["hub", "list", "--explain"]).succeeded();
+    assert!(output.contains("GET ") && !output.contains("orders"), "{output}");
     let other = scratch.join("other");
     Program::start(dev(&other, ANY_PORT, ANY_PORT).arg("--explain")).failed_with(USAGE);
     assert!(!other.exists());
@@ -90,8 +90,8 @@ fn port_in_use_error_names_the_process() {
     let scratch = Scratch::new();
     let first = Server::start(&scratch.join("first"));
     let second = scratch.join("second");
-    let said = Program::start(&mut dev(&second, &first.grpc(), ANY_PORT)).failed_with(FAILURE);
-    contains(&said, &[&first.grpc(), &first.id().to_string(), "outlast"]);
+    let output = Program::start(&mut dev(&second, &first.grpc(), ANY_PORT)).failed_with(FAILURE);
+    contains(&output, &[&first.grpc(), &first.id().to_string(), "outlast"]);
 }
 
 #[test]
@@ -99,8 +99,8 @@ fn port_held_by_another_program_is_also_reported() {
     let scratch = Scratch::new();
     let taken = TcpListener::bind(ANY_PORT).expect("some port is free");
     let address = taken.local_addr().expect("it is bound").to_string();
-    let said = Program::start(&mut dev(&scratch.join("data"), ANY_PORT, &address)).failed_with(FAILURE);
-    contains(&said, &[&address, &std::process::id().to_string()]);
+    let output = Program::start(&mut dev(&scratch.join("data"), ANY_PORT, &address)).failed_with(FAILURE);
+    contains(&output, &[&address, &std::process::id().to_string()]);
 }
 
 #[test]
@@ -123,13 +123,13 @@ fn a_server_that_was_killed_leaves_no_lock_behind() {
 fn not_found_has_its_own_exit_code() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    let said = server.outlast(&["instance", "show", "nobody"]).failed_with(NOT_FOUND);
-    contains(&said, &["nobody", "nothing was changed", "next:", "code:"]);
+    let output = server.outlast(&["instance", "show", "nobody"]).failed_with(NOT_FOUND);
+    contains(&output, &["nobody", "nothing was changed", "next:", "code:"]);
     server.outlast(&["--hub", "no-such-hub", "instance", "list"]).failed_with(NOT_FOUND);
     server.ask(&["hub", "create", "short-lived"]);
     server.ask(&["hub", "delete", "short-lived", "--yes"]);
-    let said = server.outlast(&["--hub", "short-lived", "instance", "list"]).failed_with(NOT_FOUND);
-    contains(&said, &["short-lived", "deleted"]);
+    let output = server.outlast(&["--hub", "short-lived", "instance", "list"]).failed_with(NOT_FOUND);
+    contains(&output, &["short-lived", "deleted"]);
     server.outlast(&["--hub", "no/hub", "instance", "list"]).failed_with(USAGE);
     server.outlast(&["instance", "raise", "nobody", "event"]).failed_with(NOT_FOUND);
 }
@@ -143,11 +143,11 @@ fn a_hub_that_was_never_created_is_unknown_to_a_production_server() {
     serve.env("OUTLAST_GRPC__LISTEN", ANY_PORT).env("OUTLAST_HTTP__LISTEN", ANY_PORT);
     let server = Server::ready(&data, Program::start(&mut serve));
     for hub in ["default", "orders"] {
-        let said = server.outlast(&["--hub", hub, "instance", "start", "greeting"]).failed_with(NOT_FOUND);
-        contains(&said, &[hub, "does not exist", "outlast hub create", "code:"]);
+        let output = server.outlast(&["--hub", hub, "instance", "start", "greeting"]).failed_with(NOT_FOUND);
+        contains(&output, &[hub, "does not exist", "outlast hub create", "code:"]);
     }
-    let said = Program::start(python("unknown_hub.py").args([&server.grpc(), "orders"])).succeeded();
-    contains(&said, &["start: NOT_FOUND", "worker: NOT_FOUND", "orders"]);
+    let output = Program::start(python("unknown_hub.py").args([&server.grpc(), "orders"])).succeeded();
+    contains(&output, &["start: NOT_FOUND", "worker: NOT_FOUND", "orders"]);
     let hubs = server.ask(&["hub", "list"]).to_string();
     assert!(!hubs.contains("orders"), "asking for it has created it: {hubs}");
     server.ask(&["hub", "create", "orders"]);
@@ -185,15 +185,15 @@ fn offline_commands_use_the_configured_data_directory() {
     let (data, file) = (scratch.join("data"), scratch.join("outlast.toml"));
     std::fs::write(&file, format!("[node]\ndata_dir = \"{}\"\n", data.display()))
         .expect("the scratch directory can be written to");
-    let told = |variable: &str, value: &std::path::Path, words: &[&str]| {
+    let run = |variable: &str, value: &std::path::Path, words: &[&str]| {
         Program::start(outlast().current_dir(scratch.join("")).env(variable, value).args(words))
     };
-    contains(&told("OUTLAST_CONFIG", &file, &["doctor"]).failed_with(NOT_FOUND), &[&data.to_string_lossy()]);
-    told("OUTLAST_NODE__DATA_DIR", &data, &["cluster", "init"]).succeeded();
-    told("OUTLAST_CONFIG", &file, &["cluster", "token"]).succeeded();
-    told("OUTLAST_CONFIG", &file, &["cluster", "certificate", "a.example"]).succeeded();
+    contains(&run("OUTLAST_CONFIG", &file, &["doctor"]).failed_with(NOT_FOUND), &[&data.to_string_lossy()]);
+    run("OUTLAST_NODE__DATA_DIR", &data, &["cluster", "init"]).succeeded();
+    run("OUTLAST_CONFIG", &file, &["cluster", "token"]).succeeded();
+    run("OUTLAST_CONFIG", &file, &["cluster", "certificate", "a.example"]).succeeded();
     assert!(!scratch.join(".outlast").exists());
-    let shown = |words: &[&str]| told("OUTLAST_CONFIG", &file, words).succeeded();
+    let shown = |words: &[&str]| run("OUTLAST_CONFIG", &file, words).succeeded();
     contains(&shown(&["config", "show"]), &[&data.to_string_lossy()]);
     contains(&shown(&["config", "show", "--dev"]), &[".outlast"]);
 }
@@ -251,8 +251,8 @@ fn unreachable_server_is_reported() {
     let server = Server::start(&scratch.join("data"));
     let grpc = server.grpc();
     server.kill();
-    let said = Program::start(outlast().args(["--server", &grpc, "status"])).failed_with(UNAVAILABLE);
-    contains(&said, &[&grpc]);
+    let output = Program::start(outlast().args(["--server", &grpc, "status"])).failed_with(UNAVAILABLE);
+    contains(&output, &[&grpc]);
 }
 
 #[test]
@@ -279,8 +279,8 @@ fn interrupted_dry_run_reports_no_change() {
         let (mut connection, _) = mute.accept().expect("it connects");
         connection.read_exact(&mut [0]).expect("it asks");
         dry.signal("INT");
-        let said = dry.failed_with(130);
-        assert!(!said.contains("interrupted"), "{said}");
+        let output = dry.failed_with(130);
+        assert!(!output.contains("interrupted"), "{output}");
     }
 }
 
@@ -291,8 +291,8 @@ fn interrupted_wait_after_a_write_does_not_report_an_unknown_outcome() {
     let mut start = server.outlast(&["-v", "instance", "start", "greeting", "--wait"]);
     start.wait_for_lines(1, "GET ");
     start.signal("INT");
-    let said = start.failed_with(130);
-    assert!(said.contains("not rolled back") && !said.contains("may or may not"), "{said}");
+    let output = start.failed_with(130);
+    assert!(output.contains("not rolled back") && !output.contains("may or may not"), "{output}");
 }
 
 #[test]
@@ -300,8 +300,8 @@ fn using_the_grpc_port_suggests_the_http_port() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let grpc = format!("http://{}", server.grpc());
-    let said = Program::start(outlast().args(["--server", &grpc, "status"])).failed_with(FAILURE);
-    contains(&said, &[&grpc, "HTTP", "4002"]);
+    let output = Program::start(outlast().args(["--server", &grpc, "status"])).failed_with(FAILURE);
+    contains(&output, &[&grpc, "HTTP", "4002"]);
 }
 
 #[test]
@@ -350,8 +350,8 @@ fn an_unknown_setting_or_command_is_refused_before_anything_starts() {
     let file = scratch.join("outlast.toml");
     std::fs::write(&file, "[server]\nno_such_setting = 1\n")
         .expect("the scratch directory can be written to");
-    let said = Program::start(outlast().args(["serve", "--config"]).arg(&file)).failed_with(USAGE);
-    contains(&said, &["no_such_setting", &file.to_string_lossy()]);
+    let output = Program::start(outlast().args(["serve", "--config"]).arg(&file)).failed_with(USAGE);
+    contains(&output, &["no_such_setting", &file.to_string_lossy()]);
     Program::start(outlast().arg("no-such-command")).failed_with(USAGE);
 }
 
@@ -363,8 +363,8 @@ fn each_setting_is_shown_with_its_source() {
         .expect("the scratch directory can be written to");
     let mut show = outlast();
     show.args(["config", "show", "--dev", "--origin", "--config"]).arg(&file);
-    let said = Program::start(show.env("OUTLAST_WORK__REDELIVERIES_MAX", "5")).succeeded();
-    let line = |setting: &str| said.lines().find(|line| line.starts_with(setting)).unwrap_or_default();
+    let output = Program::start(show.env("OUTLAST_WORK__REDELIVERIES_MAX", "5")).succeeded();
+    let line = |setting: &str| output.lines().find(|line| line.starts_with(setting)).unwrap_or_default();
     contains(line("work.redeliveries_max"), &[" 5 ", "OUTLAST_WORK__REDELIVERIES_MAX"]);
     contains(line("work.termination_wait"), &["outlast.toml:3"]);
     contains(line("hubs.mode"), &["default"]);
@@ -375,10 +375,10 @@ fn work_without_a_worker_is_reported_everywhere() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     server.ask(&["instance", "start", "nobody-runs-this", "--id", "lonely", "--orchestration-version", "7"]);
-    let told = server.outlast(&["instance", "show", "lonely"]).succeeded();
-    contains(&told, &["nobody-runs-this", "\"7\"", "none is connected"]);
-    let told = server.outlast(&["status"]).succeeded();
-    contains(&told, &["OL-3005", "nobody-runs-this", "no worker handles 1 turn"]);
+    let output = server.outlast(&["instance", "show", "lonely"]).succeeded();
+    contains(&output, &["nobody-runs-this", "\"7\"", "none is connected"]);
+    let output = server.outlast(&["status"]).succeeded();
+    contains(&output, &["OL-3005", "nobody-runs-this", "no worker handles 1 turn"]);
 }
 
 #[test]
@@ -387,14 +387,14 @@ fn restart_and_rewind_reject_instances_in_the_wrong_state() {
     let server = Server::start(&scratch.join("data"));
     server.outlast(&["instance", "rewind", "nobody"]).failed_with(NOT_FOUND);
     server.ask(&["instance", "start", "nobody-runs-this", "--id", "a"]);
-    let said = server.outlast(&["instance", "restart", "a", "--yes"]).failed_with(FAILURE);
-    contains(&said, &["OL-2013", "nothing was changed"]);
+    let text = server.outlast(&["instance", "restart", "a", "--yes"]).failed_with(FAILURE);
+    contains(&text, &["OL-2013", "nothing was changed"]);
     server.ask(&["instance", "terminate", "a", "--yes"]);
-    let said = server.outlast(&["instance", "rewind", "a"]).failed_with(FAILURE);
-    contains(&said, &["OL-2041"]);
+    let text = server.outlast(&["instance", "rewind", "a"]).failed_with(FAILURE);
+    contains(&text, &["OL-2041"]);
     server.ask(&["instance", "restart", "a", "--yes"]);
-    let told = server.outlast(&["instance", "show", "a"]).succeeded();
-    contains(&told, &["pending"]);
+    let output = server.outlast(&["instance", "show", "a"]).succeeded();
+    contains(&output, &["pending"]);
 }
 
 #[test]

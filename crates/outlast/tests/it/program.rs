@@ -22,9 +22,9 @@ pub(crate) struct Program {
     child: Child,
     stdin: Option<ChildStdin>,
     lines: Receiver<String>,
-    said: Vec<String>,
+    seen_lines: Vec<String>,
     /// Timeout for its exit.
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Program {
@@ -48,12 +48,12 @@ impl Program {
         // The command holds our copies of the writing end: the stream ends only when they are closed.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let stdin = child.stdin.take();
-        Self { name, child, stdin, lines: read(reader), said: Vec::new(), patience: DEADLINE }
+        Self { name, child, stdin, lines: read(reader), seen_lines: Vec::new(), timeout: DEADLINE }
     }
 
     /// Sets the exit timeout, which must allow for a slow, busy machine.
-    pub(crate) fn may_take(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub(crate) fn may_take(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
@@ -69,7 +69,7 @@ impl Program {
             match self.lines.recv_timeout(DEADLINE.saturating_sub(began.elapsed())) {
                 Ok(line) => {
                     let found = wanted(&line);
-                    self.said.push(line);
+                    self.seen_lines.push(line);
                     if let Some(found) = found {
                         return found;
                     }
@@ -84,7 +84,7 @@ impl Program {
 
     /// Reads until `count` lines have started with `beginning`.
     pub(crate) fn wait_for_lines(&mut self, count: usize, beginning: &str) {
-        let mut seen = self.said.iter().filter(|line| line.starts_with(beginning)).count();
+        let mut seen = self.seen_lines.iter().filter(|line| line.starts_with(beginning)).count();
         if seen < count {
             self.wait_for(&format!("{count} lines `{beginning}`"), |line| {
                 seen += usize::from(line.starts_with(beginning));
@@ -97,11 +97,11 @@ impl Program {
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let began = Instant::now();
         loop {
-            match self.lines.recv_timeout(self.patience.saturating_sub(began.elapsed())) {
-                Ok(line) => self.said.push(line),
+            match self.lines.recv_timeout(self.timeout.saturating_sub(began.elapsed())) {
+                Ok(line) => self.seen_lines.push(line),
                 Err(RecvTimeoutError::Disconnected) => break,
                 Err(RecvTimeoutError::Timeout) => {
-                    panic!("still running after {:?}\n{}", self.patience, self.transcript())
+                    panic!("still running after {:?}\n{}", self.timeout, self.transcript())
                 }
             }
         }
@@ -112,32 +112,32 @@ impl Program {
     pub(crate) fn succeeded(mut self) -> String {
         let status = self.ended();
         assert!(status.success(), "{status}\n{}", self.transcript());
-        self.said.join("\n")
+        self.seen_lines.join("\n")
     }
 
     /// Like `succeeded`, but returns `None` for this exit code.
     pub(crate) fn succeeded_unless(mut self, code: i32) -> Option<String> {
         let status = self.ended();
         assert!(status.success() || status.code() == Some(code), "{status}\n{}", self.transcript());
-        status.success().then(|| self.said.join("\n"))
+        status.success().then(|| self.seen_lines.join("\n"))
     }
 
     /// Like `succeeded`, but also accepts this exit code.
     pub(crate) fn succeeded_or(mut self, code: i32) -> String {
         let status = self.ended();
         assert!(status.success() || status.code() == Some(code), "{status}\n{}", self.transcript());
-        self.said.join("\n")
+        self.seen_lines.join("\n")
     }
 
     /// Waits for an exit with this code and returns the output.
     pub(crate) fn failed_with(mut self, code: i32) -> String {
         let status = self.ended();
         assert_eq!(status.code(), Some(code), "{}", self.transcript());
-        self.said.join("\n")
+        self.seen_lines.join("\n")
     }
 
     /// Writes a line to its stdin.
-    pub(crate) fn tell(&mut self, line: &str) {
+    pub(crate) fn write_line(&mut self, line: &str) {
         writeln!(self.stdin.as_mut().expect("it is open"), "{line}").expect("it reads");
     }
 
@@ -160,13 +160,13 @@ impl Program {
 
     /// The output so far, without waiting for more.
     pub(crate) fn so_far(&mut self) -> String {
-        self.said.extend(self.lines.try_iter());
-        self.said.join("\n")
+        self.seen_lines.extend(self.lines.try_iter());
+        self.seen_lines.join("\n")
     }
 
     /// The output so far, for a failure message.
     pub(crate) fn transcript(&self) -> String {
-        format!("{} said:\n{}", self.name, self.said.join("\n"))
+        format!("{} said:\n{}", self.name, self.seen_lines.join("\n"))
     }
 }
 
@@ -176,7 +176,7 @@ impl Drop for Program {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            self.said.extend(self.lines.try_iter());
+            self.seen_lines.extend(self.lines.try_iter());
             eprintln!("{}", self.transcript());
         }
     }

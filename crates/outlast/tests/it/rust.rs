@@ -171,7 +171,7 @@ fn with<F: Future<Output = Result<(), outlast_sdk::Error>>>(
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     runtime.block_on(async {
         let worker = worker(&server, HUB).await;
-        body(Client::new(&server.grpc()).expect("the address is one")).await.expect("the server answers");
+        body(Client::new(&server.grpc()).expect("the address is valid")).await.expect("the server answers");
         worker.stop().await;
     });
     (server, scratch)
@@ -194,7 +194,7 @@ pub(crate) async fn worker(server: &Server, hub: &str) -> Running {
         .activity(tells_trace)
         .entity::<Relay>()
         .entity::<Counter>();
-    let running = worker.start().expect("the address is one");
+    let running = worker.start().expect("the address is valid");
     running.connected().await;
     running
 }
@@ -219,7 +219,7 @@ fn a_long_wait_is_made_of_short_calls() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
-    let client = Client::new(&server.grpc()).expect("the address is one");
+    let client = Client::new(&server.grpc()).expect("the address is valid");
     runtime.block_on(async { client.start(steps, 3).id("late").await }).expect("it starts");
     let waits =
         runtime.spawn(async move { client.deadline(Duration::from_secs(1)).wait("late", DEADLINE).await });
@@ -246,7 +246,7 @@ fn exported_history_checks_code_compatibility() {
     replay(customer, &printed("bob")).expect("the code is the same");
     replay(books, &printed("booked")).expect("entities, locks and tags are in it");
     replay(books, &printed("booked-again")).expect("so is the parent");
-    let message = replay(counts, &printed("kept")).expect_err("the code is another one").message;
+    let message = replay(counts, &printed("kept")).expect_err("the code differs").message;
     let expected = "history ends with the failure 'Shop::SoldOut', the code with the failure 'Serialization'";
     assert_eq!(message, expected);
 }
@@ -273,16 +273,16 @@ fn instance_is_routed_by_version_and_continues_as_new_on_another_worker() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     tokio::runtime::Runtime::new().expect("a runtime can be made").block_on(async {
-        let tells = async |ctx: Context, _: ()| Ok::<_, Failure>(ctx.version());
-        let new = Worker::new(server.grpc()).orchestration_fn("moves", tells).versions(MOVES, ["2"]);
-        let new = new.start().expect("the address is one");
+        let get_version = async |ctx: Context, _: ()| Ok::<_, Failure>(ctx.version());
+        let new = Worker::new(server.grpc()).orchestration_fn("moves", get_version).versions(MOVES, ["2"]);
+        let new = new.start().expect("the address is valid");
         new.connected().await;
-        let client = Client::new(&server.grpc()).expect("the address is one");
+        let client = Client::new(&server.grpc()).expect("the address is valid");
         let run = client.start(MOVES, ()).version("1").await.expect("it starts");
         let moves =
             async |ctx: Context, _: ()| ctx.continue_as_new_with_version::<(), Failure>((), "2").await;
         let old = Worker::new(server.grpc()).orchestration_fn("moves", moves).versions(MOVES, ["1"]);
-        let _old = old.start().expect("the address is one");
+        let _old = old.start().expect("the address is valid");
         assert_eq!(run.wait(DEADLINE).await.expect("it ends"), Ended::Completed(Some("2".to_owned())));
     });
 }
@@ -293,9 +293,12 @@ const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 fn a_trace_goes_from_a_signal_through_entities_to_what_they_start() {
     with(async |client| {
         client.signal_traced::<Relay>("first", PARENT, Some("shop=7")).pass(1).await?;
-        let told = (Some(PARENT.to_owned()), Some("shop=7".to_owned()));
-        assert_eq!(client.handle(traced, "relayed").wait(DEADLINE).await?, Ended::Completed(told.clone()));
-        assert_eq!(client.entity::<Relay>("1").await?.map(|last| last.state.seen), Some(told));
+        let expected = (Some(PARENT.to_owned()), Some("shop=7".to_owned()));
+        assert_eq!(
+            client.handle(traced, "relayed").wait(DEADLINE).await?,
+            Ended::Completed(expected.clone())
+        );
+        assert_eq!(client.entity::<Relay>("1").await?.map(|last| last.state.seen), Some(expected));
         Ok(())
     });
 }
@@ -304,8 +307,8 @@ fn a_trace_goes_from_a_signal_through_entities_to_what_they_start() {
 fn a_trace_goes_from_the_client_through_a_child_to_an_activity() {
     with(async |client| {
         let run = client.start(traced, 1).trace_context(PARENT, Some("shop=7")).await?;
-        let told = (Some(PARENT.to_owned()), Some("shop=7".to_owned()));
-        assert_eq!(run.wait(DEADLINE).await?, Ended::Completed(told));
+        let expected = (Some(PARENT.to_owned()), Some("shop=7".to_owned()));
+        assert_eq!(run.wait(DEADLINE).await?, Ended::Completed(expected));
         Ok(())
     });
 }
@@ -350,8 +353,8 @@ fn steps_survive_kills(server: &mut Server, hub: &str) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     runtime.block_on(async {
         let worker = worker(server, hub).await;
-        let client = Client::new(&server.grpc()).expect("the address is one");
-        let client = client.task_hub(hub).expect("the hub's name is one");
+        let client = Client::new(&server.grpc()).expect("the address is valid");
+        let client = client.task_hub(hub).expect("the hub name is valid");
         for number in 0..20 {
             client.start(steps, COUNT).id(format!("steps-{number}")).await.expect("it starts");
         }
@@ -363,7 +366,7 @@ fn steps_survive_kills(server: &mut Server, hub: &str) {
             };
             let deadline = std::time::Instant::now() + DEADLINE;
             while begun().await.is_none() {
-                assert!(std::time::Instant::now() < deadline, "it does not go on before kill {kills}");
+                assert!(std::time::Instant::now() < deadline, "no progress before kill {kills}");
                 tokio::task::yield_now().await;
             }
             server.kill_and_restart();
@@ -402,7 +405,7 @@ fn stopped_worker_gets_no_work_while_its_process_lives() {
     let server = Server::start(&scratch.join("data"));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     runtime.block_on(async {
-        let client = Client::new(&server.grpc()).expect("the address is one");
+        let client = Client::new(&server.grpc()).expect("the address is valid");
         for is_dropped in [false, true, false, true, false] {
             let worker = worker(&server, HUB).await;
             for _ in 0..4 {
@@ -429,8 +432,8 @@ fn an_observer_that_panics_stops_no_work() {
     let server = Server::start(&scratch.join("data"));
     tokio::runtime::Runtime::new().expect("a runtime can be made").block_on(async {
         let worker = Worker::new(server.grpc()).orchestration(steps).activity(step);
-        let _running = worker.on_event(|_| panic!("as it is told to")).start().expect("the address is one");
-        let client = Client::new(&server.grpc()).expect("the address is one");
+        let _running = worker.on_event(|_| panic!("as configured")).start().expect("the address is valid");
+        let client = Client::new(&server.grpc()).expect("the address is valid");
         let run = client.start(steps, 3).await.expect("it starts");
         assert_eq!(run.wait(DEADLINE).await.expect("it ends"), Ended::Completed(6));
     });

@@ -43,9 +43,9 @@ fn run(sample: &str) {
     let expected = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path:?}: {error}"));
     for (language, command) in LANGUAGES {
         let stderr = scratch.join(language);
-        let said = Program::start_apart(command(sample).arg(server.grpc()), &stderr).succeeded();
+        let output = Program::start_apart(command(sample).arg(server.grpc()), &stderr).succeeded();
         let also = || std::fs::read_to_string(&stderr).unwrap_or_default();
-        assert_eq!(said, expected.trim_end(), "{sample} in {language}\n{}", also());
+        assert_eq!(output, expected.trim_end(), "{sample} in {language}\n{}", also());
     }
 }
 

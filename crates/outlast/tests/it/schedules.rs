@@ -19,9 +19,9 @@ const NOT_FOUND: i32 = 4;
 /// Waits until a schedule has `count` runs, and returns their ids.
 fn runs(server: &Server, name: &str, count: usize) -> Vec<String> {
     let found = |page: &Value| page["instances"].as_array().expect("a list").clone();
-    let (prefix, are_there) = (format!("{name}:"), |page: &Value| found(page).len() >= count);
-    let asked = ["instance", "list", "--prefix", &prefix, "--limit", "1000"];
-    let page = server.ask_until(&asked, are_there);
+    let (prefix, all_exist) = (format!("{name}:"), |page: &Value| found(page).len() >= count);
+    let arguments = ["instance", "list", "--prefix", &prefix, "--limit", "1000"];
+    let page = server.ask_until(&arguments, all_exist);
     found(&page).iter().map(|it| it["id"].as_str().expect("an id").to_owned()).collect()
 }
 
@@ -100,7 +100,7 @@ fn a_schedule_is_driven_from_the_command_line() {
 
     assert_eq!(server.ask(&["schedule", "delete", "nightly", "--yes"])["name"], "nightly");
     server.outlast(&["schedule", "show", "nightly"]).failed_with(NOT_FOUND);
-    assert_eq!(runs(&server, "nightly", 1).len(), 1, "what it started goes on");
+    assert_eq!(runs(&server, "nightly", 1).len(), 1, "its instances keep running");
 }
 
 #[test]
@@ -115,8 +115,8 @@ fn invalid_schedule_error_names_the_field() {
         (["--every", "1ms"], "every: \"1ms\""),
     ] {
         let create = ["schedule", "create", "wrong", "--orchestration", "report"];
-        let said = server.outlast(&[&create[..], &when[..]].concat()).failed_with(USAGE);
-        assert!(said.contains(wrong) && said.contains("OL-2055"), "`{wrong}` is not in:\n{said}");
+        let output = server.outlast(&[&create[..], &when[..]].concat()).failed_with(USAGE);
+        assert!(output.contains(wrong) && output.contains("OL-2055"), "`{wrong}` is not in:\n{output}");
     }
     assert_eq!(server.ask(&["schedule", "list"])["schedules"], json!([]));
 }

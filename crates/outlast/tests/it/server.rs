@@ -50,10 +50,10 @@ impl Server {
     /// Waits until the server on this data directory is ready.
     pub(crate) fn ready(data: &Path, mut program: Program) -> Self {
         let id = program.id();
-        let said = |data: &Path| endpoints(data).filter(|said| said["pid"] == id);
-        let said = program.wait_for("the server is ready", |_| said(data));
+        let published = |data: &Path| endpoints(data).filter(|published| published["pid"] == id);
+        let published = program.wait_for("the server is ready", |_| published(data));
         let address = |kind: &str| {
-            let text = said[kind][0].as_str().unwrap_or_else(|| panic!("no {kind} in {said}"));
+            let text = published[kind][0].as_str().unwrap_or_else(|| panic!("no {kind} in {published}"));
             text.parse().unwrap_or_else(|error| panic!("{kind} {text}: {error}"))
         };
         let (grpc, http) = (address("grpc"), address("http"));
@@ -114,9 +114,9 @@ impl Server {
         stream
             .write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())
             .expect("it reads");
-        let mut said = String::new();
-        stream.read_to_string(&mut said).expect("it answers");
-        said
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("it answers");
+        response
     }
 
     /// The address of the peer listener.
@@ -159,8 +159,8 @@ impl Server {
     /// Repeats a command until its output matches, tolerating a node that is not ready yet.
     pub(crate) fn ask_until(&self, arguments: &[&str], is: impl Fn(&Value) -> bool) -> Value {
         until(|| {
-            let said = self.asks(arguments).succeeded_unless(UNAVAILABLE);
-            let answer = said.map(|said| json(arguments, &said)).unwrap_or_default();
+            let output = self.asks(arguments).succeeded_unless(UNAVAILABLE);
+            let answer = output.map(|output| json(arguments, &output)).unwrap_or_default();
             if is(&answer) { Ok(answer) } else { Err(format!("{arguments:?}: {answer}")) }
         })
     }
@@ -182,8 +182,8 @@ pub(crate) fn dev(data: &Path, grpc: &str, http: &str) -> Command {
     command
 }
 
-fn json(arguments: &[&str], said: &str) -> Value {
-    serde_json::from_str(said).unwrap_or_else(|error| panic!("{arguments:?}: {error} in {said}"))
+fn json(arguments: &[&str], output: &str) -> Value {
+    serde_json::from_str(output).unwrap_or_else(|error| panic!("{arguments:?}: {error} in {output}"))
 }
 
 fn endpoints(data: &Path) -> Option<Value> {

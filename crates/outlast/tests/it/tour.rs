@@ -41,8 +41,8 @@ fn cli_tour_shows_the_actual_output() {
         is_code ^= line.starts_with("```");
         match line.strip_prefix(PROMPT) {
             Some(command) if is_code => {
-                let said = answer(&server, &scratch.join(""), command);
-                write!(run, "{line}\n{said}").expect("a string takes it");
+                let output = answer(&server, &scratch.join(""), command);
+                write!(run, "{line}\n{output}").expect("writing to a string cannot fail");
             }
             // Previously recorded output.
             _ if is_code && !line.starts_with("```") => {}
@@ -63,7 +63,7 @@ fn page() -> PathBuf {
 
 async fn worker(server: &Server) -> Running {
     let worker = Worker::new(server.grpc()).orchestration(greet).activity(hello);
-    let running = worker.start().expect("the address is one");
+    let running = worker.start().expect("the address is valid");
     running.connected().await;
     running
 }
@@ -71,12 +71,12 @@ async fn worker(server: &Server) -> Running {
 /// A command's output, once the work that it started has settled.
 fn answer(server: &Server, dir: &Path, command: &str) -> String {
     let code = "; code=$?; [ $code = 0 ] || echo \"(exit code $code)\"";
-    let said = shell(dir, &server.http(), &format!("set +e; {command}{code}")).succeeded();
+    let output = shell(dir, &server.http(), &format!("set +e; {command}{code}")).succeeded();
     rest(server);
-    let said = said.replace(&server.grpc(), "127.0.0.1:4001");
-    let said = said.replace(server.http().trim_start_matches("http://"), "127.0.0.1:4002");
-    let said = said.replace(&dir.join("data").display().to_string(), ".outlast");
-    said.lines().fold(String::new(), |text, line| text + young(line).trim_end() + "\n")
+    let output = output.replace(&server.grpc(), "127.0.0.1:4001");
+    let output = output.replace(server.http().trim_start_matches("http://"), "127.0.0.1:4002");
+    let output = output.replace(&dir.join("data").display().to_string(), ".outlast");
+    output.lines().fold(String::new(), |text, line| text + young(line).trim_end() + "\n")
 }
 
 /// Waits until no greeting waits for the worker.

@@ -7,26 +7,26 @@ use std::time::{Duration, Instant};
 
 use crate::program::DEADLINE;
 
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Polls until `look` succeeds, or fails the test with its last error.
+/// Polls until `probe` succeeds, or fails the test with its last error.
 #[track_caller]
-pub(crate) fn until<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
+pub(crate) fn until<T>(mut probe: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
     loop {
-        match look() {
+        match probe() {
             Ok(found) => return found,
             Err(seen) => assert!(began.elapsed() < DEADLINE, "not in {DEADLINE:?}: {seen}"),
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Polls until the value satisfies `is`.
 #[track_caller]
-pub(crate) fn until_it_is<T: std::fmt::Debug>(mut look: impl FnMut() -> T, is: impl Fn(&T) -> bool) -> T {
+pub(crate) fn until_it_is<T: std::fmt::Debug>(mut probe: impl FnMut() -> T, is: impl Fn(&T) -> bool) -> T {
     until(|| {
-        let seen = look();
+        let seen = probe();
         if is(&seen) { Ok(seen) } else { Err(format!("{seen:?}")) }
     })
 }

@@ -26,7 +26,7 @@ pub enum Filter {
 
 /// A worker's eligibility: the work that its filter accepts, from partitions that its site and app own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Taker {
+pub(super) struct Eligibility {
     pub(super) filter: Filter,
     pub(super) site: String,
     pub(super) app: String,
@@ -39,7 +39,7 @@ pub(super) struct Taker {
     pub(super) is_stalled: bool,
 }
 
-impl Taker {
+impl Eligibility {
     pub(super) fn new(filter: Filter, site: String, app: String) -> Self {
         let (lacks, rejects) = (PerKind::default(), PerKind::default());
         Self { filter, site, app, lacks, rejects, size: SizeLimit::default(), is_stalled: false }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use engine::id::PartitionId;
 
 use super::fair_queue::{FairQueue, Flow, Place};
-use super::filter::{Taker, Whose};
+use super::filter::{Eligibility, Whose};
 use super::offer::{Kind, PerKind};
 use super::quota::ISOLATION;
 use super::size::{ItemSize, SizeLimit};
@@ -69,7 +69,7 @@ impl LaneKey {
     }
 }
 
-impl Taker {
+impl Eligibility {
     fn accepts(&self, key: &LaneKey) -> bool {
         let is_suitable = match key.restriction {
             None | Some(Restriction::Isolated) => true,
@@ -117,7 +117,7 @@ struct Lane {
 
 #[derive(Debug)]
 struct Class {
-    taker: Taker,
+    taker: Eligibility,
     members: usize,
     /// Unblocked lanes with waiting items that this class accepts.
     ready: PerKind<BTreeSet<LaneId>>,
@@ -135,7 +135,7 @@ pub(super) struct Stream {
     pub(super) class: ClassId,
     pub(super) limits: PerKind<u32>,
     /// The limit across all kinds.
-    pub(super) at_once: u32,
+    pub(super) concurrency_max: u32,
     pub(super) used: PerKind<u32>,
     /// It takes nothing new, so that a suspect runs alone.
     pub(super) is_reserved: bool,
@@ -158,7 +158,7 @@ impl Stream {
         let spare = if kind == Kind::Activity { self.spare } else { 0 };
         !self.is_reserved
             && *self.used.of(kind) < self.limits.of(kind).saturating_add(spare)
-            && turns + activities + batches < self.at_once
+            && turns + activities + batches < self.concurrency_max
     }
 }
 
@@ -171,7 +171,7 @@ pub(super) struct Lanes {
     lanes: SlotTable<LaneId, Lane>,
     lane_ids: BTreeMap<LaneKey, LaneId>,
     classes: SlotTable<ClassId, Class>,
-    class_ids: BTreeMap<Taker, ClassId>,
+    class_ids: BTreeMap<Eligibility, ClassId>,
     /// Invariant: how many items wait in all lanes of a kind.
     waiting: PerKind<usize>,
     /// Lanes with waiting items, ordered by length.
@@ -376,9 +376,10 @@ impl Lanes {
         if quota == ISOLATION {
             return self.lane_ids.iter().filter(|(key, _)| key.is_isolated()).map(|(_, id)| *id).collect();
         }
-        let (name, version, whose) = (quota.to_owned(), String::new(), Whose::default());
-        let lanes =
-            self.lane_ids.range(LaneKey { kind: Kind::Activity, name, version, whose, restriction: None }..);
+        let (name, version, owner) = (quota.to_owned(), String::new(), Whose::default());
+        let lanes = self
+            .lane_ids
+            .range(LaneKey { kind: Kind::Activity, name, version, whose: owner, restriction: None }..);
         lanes.take_while(|(key, _)| key.activity() == Some(quota)).map(|(_, id)| *id).collect()
     }
 
@@ -408,21 +409,24 @@ impl Lanes {
     }
 
     /// The size limits of these workers.
-    pub(super) fn size_limits(&self, whose: &Whose) -> Vec<SizeLimit> {
-        let takers = self.classes.values().map(|class| &class.taker);
-        takers.filter(|taker| whose.includes(&taker.site, &taker.app)).map(|taker| taker.size).collect()
+    pub(super) fn size_limits(&self, owner: &Whose) -> Vec<SizeLimit> {
+        let profiles = self.classes.values().map(|class| &class.taker);
+        profiles
+            .filter(|profile| owner.includes(&profile.site, &profile.app))
+            .map(|profile| profile.size)
+            .collect()
     }
 
     /// Adds a worker to its class, and returns the class.
-    pub(super) fn join_class(&mut self, taker: Taker) -> ClassId {
-        if let Some(id) = self.class_ids.get(&taker) {
+    pub(super) fn join_class(&mut self, profile: Eligibility) -> ClassId {
+        if let Some(id) = self.class_ids.get(&profile) {
             if let Some(class) = self.classes.get_mut(id) {
                 class.members += 1;
             }
             return *id;
         }
         let class = Class {
-            taker: taker.clone(),
+            taker: profile.clone(),
             members: 1,
             ready: PerKind::default(),
             free: PerKind::default(),
@@ -431,7 +435,7 @@ impl Lanes {
             stream_turn: PerKind::default(),
         };
         let id = self.classes.insert(class);
-        for lane_id in self.lanes.ids_where(|lane| taker.accepts(&lane.key)) {
+        for lane_id in self.lanes.ids_where(|lane| profile.accepts(&lane.key)) {
             let Some(lane) = self.lanes.get_mut(&lane_id) else { continue };
             lane.classes.push(id);
             if lane.is_ready()
@@ -440,7 +444,7 @@ impl Lanes {
                 class.ready.of_mut(lane.key.kind).insert(lane_id);
             }
         }
-        self.class_ids.insert(taker, id);
+        self.class_ids.insert(profile, id);
         id
     }
 
@@ -460,7 +464,7 @@ impl Lanes {
     }
 
     /// The work that a class accepts.
-    pub(super) fn taker(&self, id: ClassId) -> Option<&Taker> {
+    pub(super) fn taker(&self, id: ClassId) -> Option<&Eligibility> {
         self.classes.get(&id).map(|class| &class.taker)
     }
 
@@ -488,21 +492,24 @@ impl Lanes {
     }
 
     /// Whether any of these workers is connected.
-    pub(super) fn has_workers_of(&self, whose: &Whose) -> bool {
-        self.classes.values().any(|class| whose.includes(&class.taker.site, &class.taker.app))
+    pub(super) fn has_workers_of(&self, owner: &Whose) -> bool {
+        self.classes.values().any(|class| owner.includes(&class.taker.site, &class.taker.app))
     }
 
     /// Whether one of these workers takes work of this kind, name and version.
-    pub(super) fn is_taken_by(&self, whose: &Whose, what: (Kind, &str, &str)) -> bool {
-        let takers = self.classes.values().map(|class| &class.taker);
-        takers.filter(|taker| whose.includes(&taker.site, &taker.app)).any(|taker| taker.takes(what))
+    pub(super) fn is_taken_by(&self, owner: &Whose, what: (Kind, &str, &str)) -> bool {
+        let profiles = self.classes.values().map(|class| &class.taker);
+        profiles
+            .filter(|profile| owner.includes(&profile.site, &profile.app))
+            .any(|profile| profile.takes(what))
     }
 
     /// The number of workers that would accept a lane's items if they belonged to its owner.
     pub(super) fn standing_by(&self, key: &LaneKey) -> usize {
         let others = self.classes.values().filter(|class| {
-            let taker = &class.taker;
-            !key.whose.includes(&taker.site, &taker.app) && taker.takes((key.kind, &key.name, &key.version))
+            let profile = &class.taker;
+            !key.whose.includes(&profile.site, &profile.app)
+                && profile.takes((key.kind, &key.name, &key.version))
         });
         others.map(|class| class.members).sum()
     }
@@ -519,7 +526,7 @@ impl Lanes {
     }
 
     /// What each class of connected workers takes.
-    pub(super) fn takers(&self) -> impl Iterator<Item = &Taker> {
+    pub(super) fn takers(&self) -> impl Iterator<Item = &Eligibility> {
         self.classes.values().map(|class| &class.taker)
     }
 

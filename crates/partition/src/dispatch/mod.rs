@@ -32,7 +32,7 @@ mod work_item;
 
 pub use filter::{Filter, Names, Trusted, Whose};
 pub use matcher::{
-    AbandonedItem, HandOutId, ItemStatus, Load, NAME_UNSAID, Needed, NeededKind, Stage, WorkCounts,
+    AbandonedItem, DeliveryId, ItemStatus, Load, NAME_OMITTED, Needed, NeededKind, Stage, WorkCounts,
     WorkerCoverage,
 };
 pub use offer::{Ended, Kind, Offer, PerKind, Queue, Work};

@@ -19,7 +19,7 @@ pub struct Options {
     /// Bytes of a work item, unless its worker or hub sets a limit.
     pub item_bytes_max: usize,
     /// Consecutive redeliveries without backoff after worker disconnects.
-    pub attempts_at_once: u32,
+    pub immediate_attempts: u32,
     /// How long a worker may take for an orchestrator turn or an entity's batch.
     pub turn_max: Option<Duration>,
     /// The same for an activity.
@@ -40,7 +40,7 @@ impl Default for Options {
             items_max: 200_000,
             attempts_max: 20,
             item_bytes_max: engine::limits::WORK_ITEM_BYTES_MAX,
-            attempts_at_once: 3,
+            immediate_attempts: 3,
             turn_max: Some(Duration::from_secs(300)),
             activity_max: None,
             check_every: Duration::from_secs(1),
@@ -51,17 +51,17 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The backoff after `setbacks` earlier ones.
-    pub(super) fn backoff(&self, setbacks: u32) -> Duration {
-        let factor = 2u32.saturating_pow(setbacks.min(16));
+    /// The backoff after `failures` earlier ones.
+    pub(super) fn backoff(&self, failures: u32) -> Duration {
+        let factor = 2u32.saturating_pow(failures.min(16));
         self.backoff_min.saturating_mul(factor).min(self.backoff_max)
     }
 
-    /// The slots granted to a worker that requested `asked`.
-    pub(super) fn slots(&self, asked: i32) -> u32 {
-        match u32::try_from(asked) {
+    /// The slots granted to a worker that requested `requested`.
+    pub(super) fn slots(&self, requested: i32) -> u32 {
+        match u32::try_from(requested) {
             Ok(0) | Err(_) => self.slots_default,
-            Ok(asked) => asked.min(self.slots_max),
+            Ok(requested) => requested.min(self.slots_max),
         }
     }
 }

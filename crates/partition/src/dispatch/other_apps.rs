@@ -11,7 +11,7 @@ use engine::catalog::{Lease, OtherApps, Party};
 /// How long a rejection is remembered. Workers retry within half a minute.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
 /// Minimum interval between reports about the same site and app.
-const NEWS_AFTER: Duration = Duration::from_secs(3_600);
+const REPORT_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Maximum entries per task hub.
 const KNOWN_MAX: usize = 64;
 
@@ -30,9 +30,9 @@ impl WorkerAdmission {
     /// Decides admission for the workers of `app`.
     pub fn of(lease: &Lease, app: &str) -> Self {
         let is_own = |owner: Party<'_>| owner.app.is_empty() || owner.app == app;
-        let is_everybodys = lease.is_every_sites();
+        let is_shared = lease.is_every_sites();
         match lease.policy.other_apps() {
-            _ if is_everybodys || is_own(lease.party()) || is_own(lease.given().1) => Self::Works,
+            _ if is_shared || is_own(lease.party()) || is_own(lease.given().1) => Self::Works,
             OtherApps::StandBy => Self::StandsBy,
             OtherApps::Refused => Self::Refused,
         }
@@ -46,26 +46,26 @@ pub struct OtherAppWorkers(Mutex<BTreeMap<(String, String), Seen>>);
 #[derive(Debug)]
 struct Seen {
     last: Duration,
-    told: Duration,
+    reported_at: Duration,
 }
 
 impl OtherAppWorkers {
     /// Records a rejection, and returns whether it should be reported.
-    pub fn sent_away(&self, (site, app): (&str, &str), now: Duration) -> bool {
+    pub fn record_rejection(&self, (site, app): (&str, &str), now: Duration) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, seen| seen.last + KNOWN_FOR > now);
         let who = (site.to_owned(), app.to_owned());
         if let Some(seen) = all.get_mut(&who) {
             seen.last = now;
-            let is_news = seen.told + NEWS_AFTER <= now;
-            if is_news {
-                seen.told = now;
+            let is_report_due = seen.reported_at + REPORT_INTERVAL <= now;
+            if is_report_due {
+                seen.reported_at = now;
             }
-            return is_news;
+            return is_report_due;
         }
         let has_room = all.len() < KNOWN_MAX;
         if has_room {
-            all.insert(who, Seen { last: now, told: now });
+            all.insert(who, Seen { last: now, reported_at: now });
         }
         has_room
     }
@@ -89,10 +89,10 @@ mod tests {
         let of = |app: &str| Lease { app: app.to_owned(), ..Lease::default() };
         let shop = of("shop");
         let all = |lease: &Lease| ["shop", "laptop", ""].map(|app| WorkerAdmission::of(lease, app));
-        assert_eq!(all(&of("")), [WorkerAdmission::Works; 3], "a hub that names no app is everybody's");
+        assert_eq!(all(&of("")), [WorkerAdmission::Works; 3], "a hub without an app accepts every worker");
         assert_eq!(all(&shop), [WorkerAdmission::Works, WorkerAdmission::Refused, WorkerAdmission::Refused]);
-        let goes = LeaseMove { app: "laptop".to_owned(), ..LeaseMove::default() };
-        let leaving = Lease { moving: Some(goes), ..shop.clone() };
+        let moving = LeaseMove { app: "laptop".to_owned(), ..LeaseMove::default() };
+        let leaving = Lease { moving: Some(moving), ..shop.clone() };
         assert_eq!(all(&leaving), [WorkerAdmission::Works, WorkerAdmission::Works, WorkerAdmission::Refused]);
         let policy = LeasePolicy { other_apps: OtherApps::StandBy.into(), ..LeasePolicy::default() };
         let patient = Lease { policy, ..shop.clone() };
@@ -106,12 +106,13 @@ mod tests {
 
     #[test]
     fn repeated_rejections_are_reported_once_an_hour() {
-        let (strangers, second) = (OtherAppWorkers::default(), Duration::from_secs);
-        let news = (0..7_300).filter(|now| strangers.sent_away(("west", "laptop"), second(*now)));
-        assert_eq!(news.collect::<Vec<u64>>(), [0, 3_600, 7_200]);
-        assert!(strangers.sent_away(("west", "desktop"), second(7_300)));
-        assert_eq!(strangers.lately(second(7_301)).len(), 2);
-        assert!(strangers.lately(second(9_000)).is_empty());
-        assert!(strangers.sent_away(("west", "laptop"), second(9_000)), "it had gone");
+        let (other_workers, second) = (OtherAppWorkers::default(), Duration::from_secs);
+        let reports =
+            (0..7_300).filter(|now| other_workers.record_rejection(("west", "laptop"), second(*now)));
+        assert_eq!(reports.collect::<Vec<u64>>(), [0, 3_600, 7_200]);
+        assert!(other_workers.record_rejection(("west", "desktop"), second(7_300)));
+        assert_eq!(other_workers.lately(second(7_301)).len(), 2);
+        assert!(other_workers.lately(second(9_000)).is_empty());
+        assert!(other_workers.record_rejection(("west", "laptop"), second(9_000)), "it had gone");
     }
 }

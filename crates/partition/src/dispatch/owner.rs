@@ -24,8 +24,8 @@ impl Owner {
 
     /// An epoch has one owner, but the first epoch may start before its owner is known.
     pub(crate) fn comes_after(&self, own: &Self) -> bool {
-        let nobody = Party { site: "", app: "" };
-        let names_first = own.party() == nobody && self.party() != nobody && own.epoch.0 <= 1;
+        let no_owner = Party { site: "", app: "" };
+        let names_first = own.party() == no_owner && self.party() != no_owner && own.epoch.0 <= 1;
         self.epoch > own.epoch || (self.epoch == own.epoch && names_first)
     }
 }

@@ -64,7 +64,7 @@ impl Presence {
     }
 
     /// Connected and departed workers.
-    pub fn sightings(&self) -> Vec<Sighting> {
+    pub fn observations(&self) -> Vec<Sighting> {
         let (entries, now) = (self.lock(), self.clock.monotonic());
         let sightings = entries.iter().map(|((site, app), entry)| Sighting {
             site: site.clone(),
@@ -106,11 +106,11 @@ mod tests {
     #[test]
     fn an_app_is_present_until_its_last_worker_leaves_and_departures_are_bounded() {
         let presence = Presence::new(Arc::new(platform::real::RealClock::new()));
-        let connected = || presence.sightings().iter().filter(|it| it.is_connected).count();
+        let connected = || presence.observations().iter().filter(|it| it.is_connected).count();
         let last = presence.enter("west", "shop");
         drop(presence.enter("west", "shop"));
         (0..2 * DEPARTED_MAX).for_each(|app| drop(presence.enter("west", &app.to_string())));
-        assert_eq!((connected(), presence.sightings().len()), (1, DEPARTED_MAX + 1));
+        assert_eq!((connected(), presence.observations().len()), (1, DEPARTED_MAX + 1));
         drop(last);
         assert_eq!(connected(), 0);
     }

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::catalog::Lease;
 
-use super::filter::{Filter, Taker, Whose};
+use super::filter::{Eligibility, Filter, Whose};
 use super::offer::Kind;
 
 /// The missing orchestration names and versions of each standby site whose workers all have filters.
 pub type StandbyGaps = BTreeMap<String, BTreeSet<(String, String)>>;
 
-pub(super) fn gaps<'a>(lease: &Lease, takers: impl Iterator<Item = &'a Taker>) -> StandbyGaps {
+pub(super) fn gaps<'a>(lease: &Lease, profiles: impl Iterator<Item = &'a Eligibility>) -> StandbyGaps {
     let owner = Whose::from(lease.party());
     let (mut declared, mut standbys) = (Vec::new(), BTreeMap::<&str, Vec<&Filter>>::new());
-    for Taker { site, app, filter, .. } in takers.filter(|_| !lease.is_every_sites()) {
+    for Eligibility { site, app, filter, .. } in profiles.filter(|_| !lease.is_every_sites()) {
         if *site != lease.owner && lease.standby_app().is_none_or(|wanted| wanted == app) {
             standbys.entry(site).or_default().push(filter);
         } else if let Filter::Named { turns, .. } = filter

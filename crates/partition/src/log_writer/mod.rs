@@ -17,7 +17,7 @@ use platform::clock::Clock;
 use platform::entropy::Entropy;
 use runtime::observe::codes;
 use runtime::observe::metrics::LogMetrics;
-use runtime::observe::pulse::{Limp, Pulse};
+use runtime::observe::pulse::{Pulse, SlownessDetector};
 use storage::{GroupKey, GroupLog, Record, Usage, Wal};
 use tokio::sync::oneshot;
 
@@ -42,7 +42,7 @@ pub enum Job {
         records: Vec<Record>,
         /// Write a durability marker: the records include a vote, so corruption must not look like
         /// a torn write.
-        vouch: bool,
+        needs_marker: bool,
     },
     /// See [`SharedLog::read`].
     Read(GroupKey, ReadReply),
@@ -103,7 +103,7 @@ pub struct SharedLog {
     open: Arc<Mutex<Option<OpenLog>>>,
     /// The WAL thread's liveness signal.
     pulse: Pulse,
-    limp: Arc<Limp>,
+    limp: Arc<SlownessDetector>,
 }
 
 /// The WAL and its metrics. The lock holder may write.
@@ -115,7 +115,7 @@ struct OpenLog {
     counted: Usage,
     /// How long the last sync took.
     sync_took: Duration,
-    limp: Arc<Limp>,
+    limp: Arc<SlownessDetector>,
     watch: Watch,
 }
 
@@ -145,10 +145,10 @@ impl SharedLog {
         self.jobs.schedule();
     }
 
-    /// Queues an append for the next commit, which is due after `patience` unless the policy holds it.
+    /// Queues an append for the next commit, which is due after `delay_max` unless the policy holds it.
     /// The caller must then call [`Self::flush`].
-    pub(super) fn submit(&self, job: Job, demand: Demand, patience: Duration) {
-        self.jobs.push(job, demand, patience);
+    pub(super) fn submit(&self, job: Job, demand: Demand, delay_max: Duration) {
+        self.jobs.push(job, demand, delay_max);
     }
 
     /// Starts a commit if one is due, or else schedules it. Returns `true` if this thread has
@@ -178,7 +178,7 @@ impl SharedLog {
         &self.pulse
     }
 
-    pub fn limp(&self) -> &Limp {
+    pub fn limp(&self) -> &SlownessDetector {
         &self.limp
     }
 
@@ -267,14 +267,14 @@ impl OpenLog {
 }
 
 /// Runs until told to close.
-pub fn run(shared: &SharedLog, calm: fn()) {
+pub fn run(shared: &SharedLog, on_idle: fn()) {
     let mut writer = Writer { shared, waiting: Vec::new(), refused: Vec::new(), close: None };
     let mut idle = true;
     while writer.close.is_none() {
         let is_called = shared.jobs.wait((!idle).then_some(IDLE));
         idle = !is_called && shared.pulse.step(|| writer.rest());
         if idle {
-            calm();
+            on_idle();
         } else if is_called {
             shared.pulse.step(|| writer.work());
         }
@@ -297,7 +297,7 @@ struct Batch {
     records: Vec<Record>,
     /// The total number of entries.
     entries: u64,
-    vouch: bool,
+    needs_marker: bool,
     owners: Vec<(Address, u64)>,
     /// Each owner's group.
     groups: Vec<Option<GroupKey>>,
@@ -330,8 +330,8 @@ impl Writer<'_> {
     fn gather(&mut self, jobs: Vec<Job>, batch: &mut Batch) {
         for job in jobs {
             match job {
-                Job::Append { owner, number, records, vouch } => {
-                    batch.vouch |= vouch;
+                Job::Append { owner, number, records, needs_marker } => {
+                    batch.needs_marker |= needs_marker;
                     batch.entries += entries(&records);
                     batch.owners.push((owner, number));
                     batch.groups.push(records.first().map(Record::group));
@@ -409,8 +409,8 @@ impl Writer<'_> {
             rest = portions(std::mem::take(&mut batch.records)).into();
         }
         open.sync(batch.entries)?;
-        while batch.vouch
-            && let Err(error) = open.log.vouch()
+        while batch.needs_marker
+            && let Err(error) = open.log.mark_durable()
         {
             self.wait_if_full(open, &batch.owners, error)?;
         }
@@ -441,11 +441,11 @@ impl Writer<'_> {
         if self.close.is_some() {
             return Err(error);
         }
-        self.wait_for_room();
+        self.wait_for_space();
         Ok(())
     }
 
-    fn wait_for_room(&mut self) {
+    fn wait_for_space(&mut self) {
         self.shared.pulse.beat();
         self.shared.jobs.wait(Some(RETRY));
         for job in self.shared.jobs.take_due() {
@@ -566,7 +566,7 @@ mod tests {
     }
 
     fn append(owner: &RunnerHandle, number: u64, records: Vec<Record>) -> Job {
-        Job::Append { owner: Address::new(owner.clone(), 1), number, records, vouch: false }
+        Job::Append { owner: Address::new(owner.clone(), 1), number, records, needs_marker: false }
     }
 
     fn persisted(owner: &RunnerHandle) -> Vec<u64> {
@@ -583,15 +583,15 @@ mod tests {
     fn an_inline_commit_persists_the_deferred_records_of_all_replicas() {
         let disk = SimDisk::new(1);
         let (shared, _) = opened(&disk);
-        let (patient, urgent) = (RunnerHandle::default(), RunnerHandle::default());
+        let (deferred, urgent) = (RunnerHandle::default(), RunnerHandle::default());
         for number in [1, 2] {
-            shared.submit(append(&patient, number, entry(number)), Demand::default(), HOUR);
-            assert!(!shared.flush(Inline::Allowed) && patient.mail().is_empty());
+            shared.submit(append(&deferred, number, entry(number)), Demand::default(), HOUR);
+            assert!(!shared.flush(Inline::Allowed) && deferred.mail().is_empty());
         }
         shared.send(append(&urgent, 7, vec![Record::Opened { group: GroupKey { partition: 7, ..GROUP } }]));
         assert!(!shared.flush(Inline::Never) && !shared.flush(Inline::IfTrickle));
         assert!(shared.flush(Inline::Allowed));
-        assert_eq!((persisted(&patient), persisted(&urgent)), (vec![2], vec![7]));
+        assert_eq!((persisted(&deferred), persisted(&urgent)), (vec![2], vec![7]));
         drop(shared);
         disk.halt();
         disk.restart(platform::fault::Restart::PowerCut);
@@ -628,7 +628,7 @@ mod tests {
         writer.work();
         let voter = Address::new(owner.clone(), 1);
         shared.send(append(&owner, 2, entry(2)));
-        shared.send(Job::Append { owner: voter, number: 3, records: entry(3), vouch: true });
+        shared.send(Job::Append { owner: voter, number: 3, records: entry(3), needs_marker: true });
         assert!(!shared.flush(Inline::Allowed));
         writer.work();
         assert_eq!(persisted(&owner), [1, 3]);
@@ -647,7 +647,7 @@ mod tests {
         for number in 1..=5 {
             shared.submit(append(&owner, number, entry(number)), Demand::default(), Duration::from_millis(1));
             shared.flush(Inline::Never);
-            owner.mail().wait_calmly(|| Some(Duration::from_secs(60)), || {});
+            owner.mail().wait_with_idle(|| Some(Duration::from_secs(60)), || {});
             assert_eq!(persisted(&owner), [number]);
         }
         shared.submit(append(&owner, 6, entry(6)), Demand::default(), HOUR);
@@ -657,10 +657,13 @@ mod tests {
     }
 
     /// Waits for the disk-full notification.
-    fn hear_full(owner: &RunnerHandle) {
-        let mut heard = Vec::new();
-        owner.mail().receive(&mut heard, || None);
-        assert!(matches!(heard[..], [Delivery::Event { event: Event::DiskFull(true), .. }]), "{heard:?}");
+    fn wait_for_disk_full(owner: &RunnerHandle) {
+        let mut received = Vec::new();
+        owner.mail().receive(&mut received, || None);
+        assert!(
+            matches!(received[..], [Delivery::Event { event: Event::DiskFull(true), .. }]),
+            "{received:?}"
+        );
     }
 
     #[test]
@@ -680,17 +683,17 @@ mod tests {
         let append = |number, first| Job::Append {
             owner: Address::new(owner.clone(), 1),
             number,
-            vouch: false,
+            needs_marker: false,
             records: vec![Record::Entries { group: GROUP, first, entries: vec![vec![1; 100_000].into()] }],
         };
         jobs.send(append(1, 1));
-        hear_full(&owner);
+        wait_for_disk_full(&owner);
         jobs.send(append(2, 2));
-        hear_full(&owner);
+        wait_for_disk_full(&owner);
         assert_eq!(metrics.disk_full.get(), 1);
         let (done, closed) = std::sync::mpsc::sync_channel(1);
         jobs.send(Job::Close { done });
-        let closed = closed.recv().expect("the log says how it was closed");
+        let closed = closed.recv().expect("the log records how it was closed");
         writer.join().expect("the writer does not panic");
         assert!(closed.is_ok(), "{closed:?}");
         assert_eq!(metrics.poisoned.get(), 0, "a full disk is no failed sync");
@@ -713,18 +716,18 @@ mod tests {
             move || run(&shared, || {})
         });
         shared.send(append(&owner, 1, vec![long(upto + 1)]));
-        hear_full(&owner);
+        wait_for_disk_full(&owner);
         shared.send(append(&owner, 2, vec![Record::Compacted { group: GROUP, upto }]));
         // Avoid waiting forever if no space is freed.
         shared.send(Job::Close { done: std::sync::mpsc::sync_channel(1).0 });
         writer.join().unwrap();
         assert_eq!((metrics.commits.get(), metrics.disk_full.get()), (1, 0));
-        let mut heard = Vec::new();
-        owner.mail().receive(&mut heard, || None);
-        let last = heard.last();
+        let mut received = Vec::new();
+        owner.mail().receive(&mut received, || None);
+        let last = received.last();
         assert!(
             matches!(last, Some(Delivery::Event { event: Event::Persisted { number: 2 }, .. })),
-            "{heard:?}"
+            "{received:?}"
         );
     }
 
@@ -735,8 +738,8 @@ mod tests {
         log.append(&[Record::Opened { group: GROUP }]).expect("there is room");
         let (shared, metrics) = shared(log);
         let (wrong, right) = (RunnerHandle::default(), RunnerHandle::default());
-        let stranger = GroupKey { partition: 7, ..GROUP };
-        let unknown = vec![Record::Entries { group: stranger, first: 1, entries: vec![Bytes::new()] }];
+        let unknown_group = GroupKey { partition: 7, ..GROUP };
+        let unknown = vec![Record::Entries { group: unknown_group, first: 1, entries: vec![Bytes::new()] }];
         let mut writer = Writer { shared: &shared, waiting: Vec::new(), refused: Vec::new(), close: None };
         shared.send(append(&wrong, 1, unknown));
         shared.send(append(&right, 1, entry(1)));
@@ -748,10 +751,10 @@ mod tests {
         };
         let halted = heard(&wrong);
         assert!(matches!(halted[..], [Delivery::Event { event: Event::Failed { .. }, .. }]), "{halted:?}");
-        let told = heard(&right);
+        let received = heard(&right);
         assert!(
-            matches!(told[..], [Delivery::Event { event: Event::Persisted { number: 1 }, .. }]),
-            "{told:?}"
+            matches!(received[..], [Delivery::Event { event: Event::Persisted { number: 1 }, .. }]),
+            "{received:?}"
         );
         assert_eq!((metrics.poisoned.get(), metrics.commits.get()), (0, 2));
     }

@@ -57,9 +57,9 @@ impl JobQueue {
     }
 
     /// Adds a job without waking the WAL thread.
-    pub(super) fn push(&self, mut job: Job, demand: Demand, patience: Duration) {
+    pub(super) fn push(&self, mut job: Job, demand: Demand, delay_max: Duration) {
         let mut state = self.state();
-        state.policy.add(demand, patience, self.now());
+        state.policy.add(demand, delay_max, self.now());
         if !state.jobs.iter_mut().rev().take(MERGE_DEPTH).any(|earlier| merge(earlier, &mut job)) {
             state.jobs.push(job);
         }
@@ -105,21 +105,21 @@ impl JobQueue {
     pub(super) fn take_inline(&self, inline: Inline) -> Vec<Job> {
         self.take_if(|state| {
             (inline == Inline::Allowed || state.policy.is_trickle())
-                && state.jobs.iter().all(|job| matches!(job, Job::Append { vouch: false, .. }))
+                && state.jobs.iter().all(|job| matches!(job, Job::Append { needs_marker: false, .. }))
         })
     }
 
     /// Blocks the WAL thread until jobs are due or it is woken. Returns `false` after `timeout` without an alarm.
     pub(super) fn wait(&self, timeout: Option<Duration>) -> bool {
-        let (mut state, mut has_rung) = (self.state(), true);
+        let (mut state, mut was_woken) = (self.state(), true);
         while std::mem::take(&mut state.thread) != Thread::Woken && !self.is_due(&state) {
-            if !has_rung {
+            if !was_woken {
                 return false;
             }
             self.arm(&mut state);
             state.thread = Thread::Asleep;
             drop(state);
-            has_rung = self.alarm.wait(timeout);
+            was_woken = self.alarm.wait(timeout);
             state = self.state();
             // The alarm may have been used up, and its clock is not ours: the next `arm` must set it.
             state.armed = None;
@@ -162,15 +162,15 @@ impl JobQueue {
 
 /// Moves `later` into `earlier` if both are appends of one replica, which is then notified once.
 fn merge(earlier: &mut Job, later: &mut Job) -> bool {
-    let Job::Append { owner, number, records, vouch } = earlier else { return false };
-    let Job::Append { owner: other, number: newest, records: more, vouch: also } = later else {
+    let Job::Append { owner, number, records, needs_marker } = earlier else { return false };
+    let Job::Append { owner: other, number: newest, records: more, needs_marker: also } = later else {
         return false;
     };
     if *owner != *other {
         return false;
     }
     *number = *newest;
-    *vouch |= *also;
+    *needs_marker |= *also;
     records.append(more);
     true
 }

@@ -20,8 +20,8 @@ impl Partition {
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        let heard = self.owner_heard.clone().filter(|heard| heard.comes_after(&own));
-        self.raise(&heard.unwrap_or(own), now, outputs)
+        let reported = self.known_owner.clone().filter(|reported| reported.comes_after(&own));
+        self.raise(&reported.unwrap_or(own), now, outputs)
     }
 
     /// Handles an ownership update, ignoring stale ones.
@@ -31,10 +31,10 @@ impl Partition {
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        if self.owner_heard.as_ref().is_some_and(|heard| heard.epoch > owner.epoch) {
+        if self.known_owner.as_ref().is_some_and(|reported| reported.epoch > owner.epoch) {
             return Ok(());
         }
-        self.owner_heard = Some(owner.clone());
+        self.known_owner = Some(owner.clone());
         if self.leader.is_none() {
             return Ok(());
         }
@@ -53,9 +53,9 @@ impl Partition {
     /// Fills in the lineage and partitions, which the requester of a lease raise does not know.
     pub(super) fn as_own(&self, request: Request) -> Request {
         match (request, self.leads()) {
-            (Request::Partition(Command::RaiseEpoch(asked)), Some(epoch)) => {
-                let own = self.machine.raise_epoch(epoch, &Owner::from(&asked));
-                own.unwrap_or(Request::Partition(Command::RaiseEpoch(asked)))
+            (Request::Partition(Command::RaiseEpoch(requested)), Some(epoch)) => {
+                let own = self.machine.raise_epoch(epoch, &Owner::from(&requested));
+                own.unwrap_or(Request::Partition(Command::RaiseEpoch(requested)))
             }
             (request, _) => request,
         }

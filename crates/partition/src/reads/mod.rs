@@ -14,28 +14,28 @@ use super::messages::{Outputs, Query, QueryResult, Settled, Ticket, Unavailable}
 use super::mutants;
 
 impl Partition {
-    pub(super) fn on_questioned(
+    pub(super) fn on_query(
         &mut self,
-        question: &Query,
+        query: &Query,
         ticket: Ticket,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
         if self.leader.is_none() {
-            let answer = match question {
+            let answer = match query {
                 Query::Here(_) if self.keeps_rows() => {
-                    within(question, self.answer_or_refuse(question, ticket, outputs)?)
+                    within(query, self.answer_or_refuse(query, ticket, outputs)?)
                 }
                 _ => Err(Unavailable::NotLeading),
             };
             outputs.settled.push((ticket, Settled::Answer(answer)));
             return Ok(());
         }
-        if self.room == LogSpace::None && self.applied.index > self.committed.index {
+        if self.log_space == LogSpace::None && self.applied.index > self.committed.index {
             // The read would see entries that cannot be persisted for an unknown time.
             outputs.settled.push((ticket, Settled::Answer(Err(Unavailable::DiskFull))));
             return Ok(());
         }
-        let answer = match within(question, self.answer_or_refuse(question, ticket, outputs)?) {
+        let answer = match within(query, self.answer_or_refuse(query, ticket, outputs)?) {
             Ok(answer) => answer,
             Err(too_large) => {
                 // This error only reports the required size, so it need not wait.
@@ -56,18 +56,18 @@ impl Partition {
     /// The ticket is not registered yet, so a halt would not fail it.
     fn answer_or_refuse(
         &mut self,
-        question: &Query,
+        query: &Query,
         ticket: Ticket,
         outputs: &mut Outputs,
     ) -> Result<QueryResult, Halt> {
-        self.answer(question).inspect_err(|halt| {
+        self.answer(query).inspect_err(|halt| {
             outputs.settled.push((ticket, Settled::Answer(Err(self.why_not(halt.to_string())))));
         })
     }
 
     /// A quorum confirmed the leader after the query arrived, at commit index `index`.
     pub(super) fn on_quorum_answered(&mut self, id: u64, index: u64) {
-        if self.freshness.told(id, index) {
+        if self.freshness.on_reply(id, index) {
             return;
         }
         let Some(leader) = &mut self.leader else { return };
@@ -79,8 +79,8 @@ impl Partition {
 }
 
 /// Enforces the caller's size limit on a result.
-fn within(question: &Query, answer: QueryResult) -> Result<QueryResult, Unavailable> {
-    match (answer.bytes(), question.bytes_max()) {
+fn within(query: &Query, answer: QueryResult) -> Result<QueryResult, Unavailable> {
+    match (answer.bytes(), query.bytes_max()) {
         (bytes, Some(bytes_max)) if bytes > bytes_max => Err(Unavailable::TooLarge { bytes, bytes_max }),
         _ => Ok(answer),
     }

@@ -14,7 +14,7 @@ type Moved = BTreeMap<String, Option<Timestamp>>;
 pub struct ScheduleMoves {
     /// `None`: any may have changed.
     moved: Mutex<Option<Moved>>,
-    news: Notify,
+    notify: Notify,
 }
 
 impl ScheduleMoves {
@@ -27,13 +27,13 @@ impl ScheduleMoves {
         if let Some(moved) = &mut *self.lock() {
             moved.insert(name, next);
         }
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
     /// Marks all schedules as changed, because another replica may have led meanwhile.
     pub(crate) fn of_any(&self) {
         *self.lock() = None;
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
     /// The changes since the last call; `None` if they are unknown.
@@ -43,6 +43,6 @@ impl ScheduleMoves {
 
     /// Waits until there may be changes.
     pub async fn until_some(&self) {
-        self.news.notified().await;
+        self.notify.notified().await;
     }
 }

@@ -16,7 +16,7 @@ use crate::messages::{Event, Outputs, Request, Unavailable};
 use crate::mutants;
 
 /// Polling interval: other partitions' checkpoints free budget without notification.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum bytes that queued commands may change per round, since other partitions wait for the round to end.
 const ROUND_BYTES: usize = 512 << 10;
 
@@ -26,7 +26,7 @@ pub struct Backpressure {
     /// The multiple of the change budget at which leaders stop taking commands.
     pub leaders_at: usize,
     /// The multiple at which they also stop timers and cascades. It is higher, so work in progress has priority.
-    pub chores_at: usize,
+    pub background_at: usize,
     /// The higher threshold at which followers stop taking entries, so that on similar disks
     /// leaders throttle first and no snapshot is needed.
     pub followers_at: usize,
@@ -34,17 +34,17 @@ pub struct Backpressure {
     pub waiting: Budget,
     /// Events queued for this long are refused too. It is below the hold time of calls, so callers learn that nothing
     /// was changed.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 impl Default for Backpressure {
     fn default() -> Self {
         Self {
             leaders_at: 16,
-            chores_at: 24,
+            background_at: 24,
             followers_at: 48,
             waiting: Budget::new(256 << 20),
-            patience: Duration::from_secs(10),
+            timeout: Duration::from_secs(10),
         }
     }
 }
@@ -84,7 +84,7 @@ impl Waiting {
 
 fn bytes_of(event: &Event) -> usize {
     let within = match event {
-        Event::Asked { request, .. } => match &**request {
+        Event::Command { request, .. } => match &**request {
             Request::Partition(command) => command.encoded_len(),
             Request::Catalog(command) => command.encoded_len(),
         },
@@ -114,19 +114,20 @@ impl Partition {
 
     /// When to recheck the queued events.
     pub(crate) fn takes_waiting_at(&self, now: Timestamp) -> Option<Timestamp> {
-        let at = || if self.is_too_far_ahead() { now.plus(LOOK_EVERY) } else { Timestamp::ZERO };
+        let at = || if self.is_too_far_ahead() { now.plus(POLL_INTERVAL) } else { Timestamp::ZERO };
         (!self.waiting.events.is_empty()).then(at)
     }
 
     /// When to recheck, if timers and follow-ups are throttled.
-    pub(crate) fn chores_wait_until(&self, now: Timestamp) -> Option<Timestamp> {
-        let is_beyond = self.change_share.is_beyond(self.tuning.backpressure.chores_at, self.bytes_ahead());
-        (is_beyond && !mutants::active("timers-outrun-the-tables")).then(|| now.plus(LOOK_EVERY))
+    pub(crate) fn background_throttled_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let is_beyond =
+            self.change_share.is_beyond(self.tuning.backpressure.background_at, self.bytes_ahead());
+        (is_beyond && !mutants::active("timers-outrun-the-tables")).then(|| now.plus(POLL_INTERVAL))
     }
 
     /// Whether an event can be throttled: commands on a leader, entries on a follower.
     fn can_wait(&self, event: &Event) -> bool {
-        event.can_wait() && matches!(event, Event::Asked { .. }) == self.leader.is_some()
+        event.can_wait() && matches!(event, Event::Command { .. }) == self.leader.is_some()
     }
 
     /// Handles, queues or refuses an event.
@@ -141,7 +142,7 @@ impl Partition {
             return self.on_event(event, now, outputs);
         }
         if let Some(event) = self.waiting.push(now, event) {
-            self.turn_away(&event, now, outputs);
+            self.reject_event(&event, now, outputs);
         }
         Ok(())
     }
@@ -153,12 +154,12 @@ impl Partition {
             && let Some((since, event)) = self.waiting.events.front()
         {
             // The time may have been set back.
-            let is_overdue = !(*since..since.plus(self.tuning.backpressure.patience)).contains(&now);
+            let is_overdue = !(*since..since.plus(self.tuning.backpressure.timeout)).contains(&now);
             if !is_overdue && self.is_too_far_ahead() && self.can_wait(event) {
                 break;
             }
             match self.waiting.pop() {
-                Some(event) if is_overdue => self.turn_away(&event, now, outputs),
+                Some(event) if is_overdue => self.reject_event(&event, now, outputs),
                 Some(event) => self.on_event(event, now, outputs)?,
                 None => {}
             }
@@ -167,9 +168,9 @@ impl Partition {
     }
 
     /// Refuses an event. Raft resends dropped entries automatically.
-    fn turn_away(&mut self, event: &Event, now: Timestamp, outputs: &mut Outputs) {
-        if let Event::Asked { ticket, .. } = event {
-            self.put_off(&[*ticket], &Unavailable::Overloaded, now, outputs);
+    fn reject_event(&mut self, event: &Event, now: Timestamp, outputs: &mut Outputs) {
+        if let Event::Command { ticket, .. } = event {
+            self.defer_refused(&[*ticket], &Unavailable::Overloaded, now, outputs);
         }
     }
 }

@@ -78,7 +78,7 @@ impl Partition {
             self.on_committed(LogId { term: id.term, index: id.index }, &data)?;
             self.committing.rows += self.overlay.commit(id.index);
         }
-        self.tell_sums()
+        self.report_digests()
     }
 
     fn on_committed(&mut self, id: LogId, data: &Bytes) -> Result<(), Halt> {

@@ -26,7 +26,7 @@ impl Partition {
     }
 
     /// Reports the digests of committed entries.
-    pub(crate) fn tell_sums(&mut self) -> Result<(), Halt> {
+    pub(crate) fn report_digests(&mut self) -> Result<(), Halt> {
         while self.sums.front().is_some_and(|sum| sum.upto <= self.committed.index) {
             self.sums.pop_front().map_or(Ok(()), |sum| self.feed(Input::Applied(sum)))?;
         }

@@ -154,7 +154,7 @@ fn until(replicas: &mut [Replica], wanted: impl Fn(&[Replica]) -> bool) {
         }
     }
     let halted: Vec<_> = replicas.iter().map(|replica| &replica.halted).collect();
-    panic!("it does not come to that: {halted:?}");
+    panic!("the condition is not reached: {halted:?}");
 }
 
 fn leader(replicas: &[Replica]) -> Option<usize> {
@@ -188,7 +188,7 @@ fn grow(replicas: &mut [Replica], entries: u64) {
 }
 
 /// Changes a replica's rows without a log entry.
-fn spoil(replicas: &mut [Replica], which: usize) {
+fn tamper(replicas: &mut [Replica], which: usize) {
     until(replicas, |replicas| replicas[which].core.applied() == replicas[which].core.committed());
     let core = &mut replicas[which].core;
     let entry = core.machine.entry(now(), 0, Request::Partition(start(1_000_000 + which)));
@@ -211,11 +211,15 @@ fn a_diverged_replica_halts_and_the_others_keep_running() {
         grow(&mut replicas, 5);
         let leader = leader(&replicas).unwrap();
         let wrong = if leads { leader } else { (leader + 1) % 3 };
-        spoil(&mut replicas, wrong);
+        tamper(&mut replicas, wrong);
         grow(&mut replicas, 3 * COMPARED_EVERY);
         for (at, replica) in replicas.iter().enumerate() {
-            let says = replica.halted.as_deref().unwrap_or_default();
-            assert_eq!(says.contains("differ from those of most replicas"), at == wrong, "{at}: {says:?}");
+            let message = replica.halted.as_deref().unwrap_or_default();
+            assert_eq!(
+                message.contains("differ from those of most replicas"),
+                at == wrong,
+                "{at}: {message:?}"
+            );
         }
     }
 }
@@ -224,10 +228,12 @@ fn a_diverged_replica_halts_and_the_others_keep_running() {
 fn replicas_that_all_differ_keep_running_and_report_a_mismatch() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
-    spoil(&mut replicas, 0);
-    spoil(&mut replicas, 1);
+    tamper(&mut replicas, 0);
+    tamper(&mut replicas, 1);
     grow(&mut replicas, 3 * COMPARED_EVERY);
-    assert!(replicas.iter().all(|replica| replica.halted.is_none() && replica.core.group().is_disputed()));
+    assert!(
+        replicas.iter().all(|replica| replica.halted.is_none() && replica.core.group().has_state_mismatch())
+    );
 }
 
 #[test]
@@ -244,10 +250,10 @@ fn a_snapshot_replaces_a_replica_only_if_it_contains_its_commands() {
         let follower = &mut ours[(leader(&ours).unwrap() + 1) % 3];
         let kept = if forks { &follower.core } else { core };
         let wanted = (kept.committed(), kept.timeline.clone());
-        follower.events.push_back(Event::Brought { tables: Arc::clone(tables), members });
+        follower.events.push_back(Event::SnapshotStaged { tables: Arc::clone(tables), members });
         (0..3).for_each(|_| drop(follower.turn()));
         assert_eq!((follower.core.committed(), follower.core.timeline.clone()), wanted);
-        assert_eq!(follower.core.is_disputed(), forks);
+        assert_eq!(follower.core.has_state_mismatch(), forks);
     }
 }
 
@@ -263,7 +269,7 @@ fn a_fork_persists_until_a_leader_has_the_replicas_commands() {
         [&forgetful, &other, &forgetful, &same, &other].map(|leaders| !ours[0].core.is_spare(leaders));
     assert_eq!(found, [false, true, true, false, true]);
     grow(&mut ours, 10);
-    assert!(!ours[0].core.is_disputed(), "it commits again");
+    assert!(!ours[0].core.has_state_mismatch(), "it commits again");
 }
 
 #[test]
@@ -279,7 +285,7 @@ fn a_replica_whose_log_makes_it_the_last_voter_elects_itself() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
     let wanted = MembersWanted { replicas: [ReplicaId(1)].into(), ..MembersWanted::default() };
-    replicas.iter_mut().for_each(|replica| replica.events.push_back(Event::Wanted(wanted.clone())));
+    replicas.iter_mut().for_each(|replica| replica.events.push_back(Event::DesiredMembers(wanted.clone())));
     until(&mut replicas, |replicas| replicas[0].core.pace() == Pace::None);
     let mut alone = [Replica::with(1, replicas.swap_remove(0).log)];
     until(&mut alone, |alone| leader(alone).is_some());
@@ -289,15 +295,15 @@ fn a_replica_whose_log_makes_it_the_last_voter_elects_itself() {
 fn due_work_runs_after_a_transfer_to_an_unresponsive_replica() {
     let mut replicas: Vec<_> = (1..=3).map(Replica::open).collect();
     grow(&mut replicas, 5);
-    let (before, heir) = (leader(&replicas).unwrap(), (leader(&replicas).unwrap() + 1) % 3);
+    let (before, successor) = (leader(&replicas).unwrap(), (leader(&replicas).unwrap() + 1) % 3);
     let due = now().plus(replicas[before].later + 2 * TICK);
     let Command::StartOrchestration(start) = start(100) else { unreachable!() };
     let later = StartOrchestration { scheduled_start: Some(due.into()), ..start };
     let request = Request::Partition(Command::StartOrchestration(later));
     replicas[before].events.push_back(Event::asked(request, None));
     until(&mut replicas, |replicas| replicas[before].core.committed() == replicas[before].core.applied());
-    replicas[heir].connectivity = Connectivity::None;
-    replicas[before].events.push_back(Event::HandOver { to: vec![u64::try_from(heir).unwrap() + 1] });
+    replicas[successor].connectivity = Connectivity::None;
+    replicas[before].events.push_back(Event::HandOver { to: vec![u64::try_from(successor).unwrap() + 1] });
     // It proposes nothing while it waits for the transfer target, and the start is due in that
     // time.
     until(&mut replicas, |replicas| replicas[before].offered.iter().any(|instance| instance == "order-100"));
@@ -312,7 +318,9 @@ fn a_departing_leader_tries_another_target_when_one_declines() {
     let others: Vec<_> = (0..3).filter(|other| *other != before).collect();
     replicas[others[0]].connectivity = Connectivity::AllButHandOvers;
     let stay = others.iter().map(|other| replicas[*other].core.group().replica()).collect();
-    replicas[before].events.push_back(Event::Wanted(MembersWanted { replicas: stay, ..Default::default() }));
+    replicas[before]
+        .events
+        .push_back(Event::DesiredMembers(MembersWanted { replicas: stay, ..Default::default() }));
     until(&mut replicas, |replicas| leader(replicas) == Some(others[1]));
 }
 

@@ -16,7 +16,7 @@ use crate::core::{Halt, Partition};
 use crate::mutants;
 
 /// How often the leader is asked.
-const ASK_EVERY: Duration = Duration::from_secs(3);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval in idle mode. It exceeds the idle heartbeat interval, because a reply that arrives
 /// after the next request is ignored.
 const IDLE_READ_INTERVAL: Duration = Duration::from_secs(5);
@@ -34,12 +34,12 @@ pub struct AsOf {
     /// When its leader wrote it.
     pub written_at: Timestamp,
     /// When the rows were last known to be current.
-    pub whole: Whole,
+    pub whole: CaughtUp,
 }
 
 /// The latest time at which the rows are known to have contained every committed entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Whole {
+pub enum CaughtUp {
     /// At least until the query arrived, because this replica is the leader.
     Now,
     /// At this monotonic time.
@@ -55,7 +55,7 @@ pub(crate) struct Freshness {
     /// The id and time of the pending request to the leader.
     asked: Option<(u64, Duration)>,
     /// The commit index that the leader returned, and the time of the request.
-    told: Option<(u64, Duration)>,
+    leader_commit: Option<(u64, Duration)>,
     whole_at: Option<Duration>,
 }
 
@@ -63,7 +63,7 @@ impl Freshness {
     /// The next read id, if a read is due. `now` makes it unique across restarts.
     fn next_read(&mut self, every: Duration, at: Duration, now: Timestamp) -> Option<u64> {
         let is_due = self.asked_at.is_none_or(|last| last + every <= at);
-        if !is_due || self.told.is_some() {
+        if !is_due || self.leader_commit.is_some() {
             return None;
         }
         let micros = now.since(Timestamp::ZERO).as_micros();
@@ -73,17 +73,17 @@ impl Freshness {
     }
 
     /// Records a leader's reply. `false` if the read id belongs to a query instead.
-    pub(crate) fn told(&mut self, read: u64, index: u64) -> bool {
-        if let Some((_, at)) = self.asked.take_if(|(asked, _)| *asked == read) {
-            self.told = Some((index, at));
+    pub(crate) fn on_reply(&mut self, read: u64, index: u64) -> bool {
+        if let Some((_, at)) = self.asked.take_if(|(pending, _)| *pending == read) {
+            self.leader_commit = Some((index, at));
         }
         read >= OWN_READS
     }
 
     /// Records that the rows have reached `index`.
-    fn come_to(&mut self, index: u64) {
+    fn advance_to(&mut self, index: u64) {
         let early = mutants::active("rows-called-whole-before-they-are");
-        if let Some((_, at)) = self.told.take_if(|(upto, _)| *upto <= index || early) {
+        if let Some((_, at)) = self.leader_commit.take_if(|(upto, _)| *upto <= index || early) {
             self.whole_at = Some(at);
         }
     }
@@ -91,11 +91,11 @@ impl Freshness {
 
 impl Partition {
     /// Requests the leader's commit index if that is due. `at` is the tick's monotonic time.
-    pub(crate) fn ask_how_far(&mut self, at: Duration, now: Timestamp) -> Result<(), Halt> {
-        self.freshness.come_to(self.committed.index);
-        let every = if self.group.is_in_idle_mode() { IDLE_READ_INTERVAL } else { ASK_EVERY };
+    pub(crate) fn request_commit_index(&mut self, at: Duration, now: Timestamp) -> Result<(), Halt> {
+        self.freshness.advance_to(self.committed.index);
+        let every = if self.group.is_in_idle_mode() { IDLE_READ_INTERVAL } else { REFRESH_INTERVAL };
         let Some(id) = self.freshness.next_read(every, at, now) else { return Ok(()) };
-        match self.group.step(Input::AskHowFar { id }) {
+        match self.group.step(Input::LazyReadIndex { id }) {
             Ok(()) => {}
             // There is no leader; retry on the next tick.
             Err(replication::Error::Refused(_)) => self.freshness.asked_at = None,
@@ -106,12 +106,12 @@ impl Partition {
 
     /// The position and freshness of the rows that a query reads now.
     pub fn as_of(&mut self) -> Result<AsOf, Halt> {
-        self.freshness.come_to(self.committed.index);
+        self.freshness.advance_to(self.committed.index);
         let meta = self.load_meta()?;
         let whole = match (&self.leader, self.freshness.whole_at) {
-            (Some(_), _) => Whole::Now,
-            (None, Some(at)) => Whole::At(at),
-            (None, None) => Whole::Unknown,
+            (Some(_), _) => CaughtUp::Now,
+            (None, Some(at)) => CaughtUp::At(at),
+            (None, None) => CaughtUp::Unknown,
         };
         let partition = self.machine.partition();
         Ok(AsOf { partition, entry: self.applied, written_at: meta.at, whole })
@@ -131,26 +131,33 @@ mod tests {
     #[test]
     fn rows_are_current_as_of_the_request_once_its_index_is_applied() {
         let mut freshness = Freshness::default();
-        let read = freshness.next_read(ASK_EVERY, Duration::ZERO, now(0)).expect("it is time");
-        assert_eq!(freshness.next_read(ASK_EVERY, ASK_EVERY / 2, now(1)), None, "it was just asked");
-        assert!(freshness.told(read, 8));
-        freshness.come_to(7);
+        let read = freshness.next_read(REFRESH_INTERVAL, Duration::ZERO, now(0)).expect("it is time");
+        assert_eq!(
+            freshness.next_read(REFRESH_INTERVAL, REFRESH_INTERVAL / 2, now(1)),
+            None,
+            "it was just asked"
+        );
+        assert!(freshness.on_reply(read, 8));
+        freshness.advance_to(7);
         assert_eq!(freshness.whole_at, None, "an entry is missing");
-        assert_eq!(freshness.next_read(ASK_EVERY, LATER, now(10)), None, "one at a time");
-        freshness.come_to(8);
+        assert_eq!(freshness.next_read(REFRESH_INTERVAL, LATER, now(10)), None, "one at a time");
+        freshness.advance_to(8);
         assert_eq!(freshness.whole_at, Some(Duration::ZERO), "whenever the answer and the entry came");
     }
 
     #[test]
     fn a_reply_to_an_earlier_request_or_process_is_ignored() {
         let mut freshness = Freshness::default();
-        let lost = freshness.next_read(ASK_EVERY, Duration::ZERO, now(0)).expect("it is time");
-        let read = freshness.next_read(ASK_EVERY, LATER, now(10)).expect("the answer is lost");
-        assert!(freshness.told(lost, 3), "it was this one's, and is too late");
-        freshness.come_to(9);
+        let lost = freshness.next_read(REFRESH_INTERVAL, Duration::ZERO, now(0)).expect("it is time");
+        let read = freshness.next_read(REFRESH_INTERVAL, LATER, now(10)).expect("the answer is lost");
+        assert!(freshness.on_reply(lost, 3), "it was this one's, and is too late");
+        freshness.advance_to(9);
         assert_eq!(freshness.whole_at, None);
-        assert!(freshness.told(read, 9) && !freshness.told(9, 9), "questions of clients are others'");
-        freshness.come_to(9);
+        assert!(
+            freshness.on_reply(read, 9) && !freshness.on_reply(9, 9),
+            "client queries are handled elsewhere"
+        );
+        freshness.advance_to(9);
         assert_eq!(freshness.whole_at, Some(LATER));
     }
 }

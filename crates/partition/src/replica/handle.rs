@@ -38,7 +38,7 @@ pub struct ReplicaHandle {
     /// Replicas with a snapshot in flight.
     carried: Mutex<BTreeSet<u64>>,
     /// A received snapshot is staged, and the log has not yet accepted or rejected it.
-    brought: AtomicBool,
+    staged_snapshot: AtomicBool,
     damaged: AtomicBool,
     halted: AtomicBool,
     forked: AtomicBool,
@@ -47,7 +47,7 @@ pub struct ReplicaHandle {
     /// The open table file.
     tables: Mutex<Weak<Tables>>,
     /// Whether the scrubber found corruption in the table file.
-    rot: AtomicBool,
+    corruption: AtomicBool,
 }
 
 impl ReplicaHandle {
@@ -69,13 +69,13 @@ impl ReplicaHandle {
             nodes: Mutex::default(),
             met: Mutex::default(),
             carried: Mutex::default(),
-            brought: AtomicBool::new(false),
+            staged_snapshot: AtomicBool::new(false),
             damaged: AtomicBool::new(false),
             halted: AtomicBool::new(false),
             forked: AtomicBool::new(false),
             wanted: Mutex::default(),
             tables: Mutex::default(),
-            rot: AtomicBool::new(false),
+            corruption: AtomicBool::new(false),
         }
     }
 
@@ -90,12 +90,12 @@ impl ReplicaHandle {
     }
 
     /// The last known node of each replica, including removed ones.
-    pub fn heard(&self) -> BTreeMap<u64, NodeId> {
+    pub fn known_nodes(&self) -> BTreeMap<u64, NodeId> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Records the desired membership on receipt, since it can be lost in transit.
-    pub(crate) fn has_heard(&self, wanted: &MembersWanted) {
+    pub(crate) fn record_desired_members(&self, wanted: &MembersWanted) {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner).clone_from(wanted);
     }
 
@@ -139,12 +139,12 @@ impl ReplicaHandle {
     }
 
     /// Starts a snapshot transfer. Returns `false` if one to that replica is in progress.
-    pub fn begin_carrying(&self, to: u64) -> bool {
+    pub fn begin_snapshot_transfer(&self, to: u64) -> bool {
         self.carried.lock().unwrap_or_else(PoisonError::into_inner).insert(to)
     }
 
     /// Ends a snapshot transfer, whatever its outcome.
-    pub fn end_carrying(&self, to: u64) {
+    pub fn end_snapshot_transfer(&self, to: u64) {
         self.carried.lock().unwrap_or_else(PoisonError::into_inner).remove(&to);
     }
 
@@ -180,24 +180,24 @@ impl ReplicaHandle {
     }
 
     /// Records the result of a completed scrub.
-    pub fn scrubbed(&self, has_rot: bool) {
-        self.rot.store(has_rot, Ordering::Release);
+    pub fn scrubbed(&self, is_corrupt: bool) {
+        self.corruption.store(is_corrupt, Ordering::Release);
     }
 
     /// Whether the last scrub found corruption. The core is unaware of it.
-    pub fn has_rot(&self) -> bool {
-        self.rot.load(Ordering::Acquire)
+    pub fn has_corruption(&self) -> bool {
+        self.corruption.load(Ordering::Acquire)
     }
 
     /// Starts staging a snapshot. Returns `false` if one is already staged, or the replica has
     /// halted or forked.
-    pub fn begin_bringing(&self) -> bool {
-        !self.has_halted() && !self.is_forked() && !self.brought.swap(true, Ordering::AcqRel)
+    pub fn begin_snapshot_staging(&self) -> bool {
+        !self.has_halted() && !self.is_forked() && !self.staged_snapshot.swap(true, Ordering::AcqRel)
     }
 
     /// Rejects all further snapshots. Returns `false` if one is being staged.
     pub fn block_snapshots(&self) -> bool {
-        !self.brought.swap(true, Ordering::AcqRel)
+        !self.staged_snapshot.swap(true, Ordering::AcqRel)
     }
 
     /// Sets the fork flag, which prevents snapshot transfers that would only be discarded.
@@ -211,16 +211,16 @@ impl ReplicaHandle {
     }
 
     /// Records that the staged snapshot was installed.
-    pub fn end_bringing(&self) {
-        self.brought.store(false, Ordering::Release);
+    pub fn end_snapshot_staging(&self) {
+        self.staged_snapshot.store(false, Ordering::Release);
     }
 
     /// Deletes an incomplete or rejected snapshot, which may occupy the last free disk space.
-    pub fn discard_brought(&self) {
+    pub fn discard_staged_snapshot(&self) {
         if let Err(error) = snapshot::discard(&*self.disk, &self.path) {
             tracing::warn!(code = error.code(), %error, "failed to delete an unused snapshot; it remains until the next start");
         }
-        self.end_bringing();
+        self.end_snapshot_staging();
     }
 }
 
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn an_aborted_snapshot_leaves_no_file_and_a_halted_replica_accepts_none() {
         let replica_handle = replica_handle();
-        assert!(replica_handle.begin_bringing());
+        assert!(replica_handle.begin_snapshot_staging());
         drop(
             snapshot::SnapshotWriter::begin(
                 Arc::clone(&replica_handle.disk),
@@ -253,10 +253,10 @@ mod tests {
             )
             .expect("room"),
         );
-        replica_handle.discard_brought();
+        replica_handle.discard_staged_snapshot();
         assert_eq!(replica_handle.disk.list("/data".as_ref()).expect("a directory").len(), 0);
         replica_handle.halted();
-        assert!(!replica_handle.begin_bringing());
+        assert!(!replica_handle.begin_snapshot_staging());
     }
 
     #[test]

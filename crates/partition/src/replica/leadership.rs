@@ -11,12 +11,12 @@
 
 use engine::id::{Epoch, LeaseEpoch, PartitionId};
 use engine::partition::command::Command;
-use engine::partition::feed::command::{LeasePlace, LeaseStands, TellOfLease};
+use engine::partition::feed::command::{LeaseCursor, LeaseState, TellOfLease};
 use engine::partition::{Cursor, feed};
 use engine::time::Timestamp;
 use replication::Role;
 
-use super::freshness::Whole;
+use super::freshness::CaughtUp;
 use crate::core::{Halt, LogSpace, Partition};
 use crate::dispatch::Owner;
 use crate::dispatch::Work;
@@ -26,29 +26,29 @@ use crate::messages::{Event, Outputs, Perform, QueryResult, Request, Settled, Un
 use crate::mutants;
 
 /// Fifteen seconds in production, which is less than a node waits before retrying a leadership transfer.
-pub const ASIDE_TICKS: u32 = 150;
+pub const LEADER_PAUSE_TICKS: u32 = 150;
 
 impl Partition {
     /// Activates or suspends leadership. Call before releasing effects, so that none escapes
     /// without a node lease.
-    pub(crate) fn keep_office(
+    pub(crate) fn update_leadership(
         &mut self,
         event: Option<&Event>,
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        let is_asked = matches!(event, Some(Event::Asked { .. } | Event::Questioned { .. }));
+        let is_asked = matches!(event, Some(Event::Command { .. } | Event::Query { .. }));
         if self.leader.is_some() {
-            let looks = is_asked || !mutants::active("lease-looked-at-when-asked");
-            if looks && !self.may_act() {
-                self.leave_office(outputs);
+            let checks_lease = is_asked || !mutants::active("lease-looked-at-when-asked");
+            if checks_lease && !self.may_act() {
+                self.suspend_leadership(outputs);
             }
             return Ok(());
         }
         // Entries proposed before the suspension are in the log and must be applied first.
         let is_whole = || self.committed.index == self.group.last().index;
         if self.group.role() == Role::Established && is_whole() && self.may_act() {
-            return self.take_office(self.group.term(), now, outputs);
+            return self.activate_leadership(self.group.term(), now, outputs);
         }
         Ok(())
     }
@@ -69,7 +69,7 @@ impl Partition {
         for (_, settled) in &mut outputs.settled {
             match settled {
                 // A stale read reports its own age.
-                Settled::Answer(Ok(QueryResult::Here(_, as_of))) if as_of.whole != Whole::Now => {}
+                Settled::Answer(Ok(QueryResult::Here(_, as_of))) if as_of.whole != CaughtUp::Now => {}
                 Settled::Reply(Ok(_)) | Settled::Answer(Ok(_)) => {
                     *settled = settled.given_up(&Unavailable::NotLeading);
                 }
@@ -85,7 +85,7 @@ impl Partition {
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
         let is_whole = self.committing.is_empty() || mutants::active("office-taken-between-portions");
-        if is_whole && self.may_act() { self.take_office(term, now, outputs) } else { Ok(()) }
+        if is_whole && self.may_act() { self.activate_leadership(term, now, outputs) } else { Ok(()) }
     }
 
     /// Callers whose entries are committed still get their replies.
@@ -94,19 +94,19 @@ impl Partition {
             self.commit_until(usize::MAX)?;
             self.release(outputs)?;
         }
-        self.leave_office(outputs);
+        self.suspend_leadership(outputs);
         Ok(())
     }
 
     fn may_act(&self) -> bool {
-        self.tuning.serving.lasts() && !self.gives_way()
+        self.tuning.serving.lasts() && !self.should_transfer_leadership()
     }
 
     /// Whether another replica should lead, because the disk is full, the node has stalled or it has stepped aside.
-    pub(crate) fn gives_way(&self) -> bool {
-        let is_full = self.room == LogSpace::None && !mutants::active("full-disk-keeps-the-lead");
+    pub(crate) fn should_transfer_leadership(&self) -> bool {
+        let is_full = self.log_space == LogSpace::None && !mutants::active("full-disk-keeps-the-lead");
         let is_stalled = self.is_stalled && !mutants::active("stalled-node-keeps-the-lead");
-        (is_full || is_stalled || self.aside_ticks > 0) && !self.group.is_lone_voter()
+        (is_full || is_stalled || self.pause_ticks > 0) && !self.group.is_lone_voter()
     }
 
     /// Ends active leadership permanently, as an expired node lease would. The replica is about to be closed.
@@ -114,40 +114,40 @@ impl Partition {
         self.tuning.serving = crate::serving::Serving::not_yet(clock);
     }
 
-    /// See [`Event::StepAside`].
-    pub(crate) fn step_aside(&mut self) -> Result<(), Halt> {
+    /// See [`Event::PauseLeader`].
+    pub(crate) fn pause_leader(&mut self) -> Result<(), Halt> {
         if self.leader.is_none() || self.group.is_lone_voter() {
             return Ok(());
         }
-        self.aside_ticks = ASIDE_TICKS;
+        self.pause_ticks = LEADER_PAUSE_TICKS;
         // An idle group ticks slowly.
-        self.feed(replication::Input::Stir)
+        self.feed(replication::Input::Wake)
     }
 
-    pub(crate) fn tick_aside(&mut self) {
+    pub(crate) fn tick_pause(&mut self) {
         if self.group.leader().is_some_and(|leader| leader != self.group.replica()) {
-            self.aside_ticks = 0;
+            self.pause_ticks = 0;
         } else if !mutants::active("leader-stays-aside") {
-            self.aside_ticks = self.aside_ticks.saturating_sub(1);
+            self.pause_ticks = self.pause_ticks.saturating_sub(1);
         }
     }
 
     /// Proposed entries stay in the log and proceed once there is space. If no other replica could
     /// lead, callers are notified now, because a disk may stay full for days.
     pub(crate) fn on_disk_full(&mut self, full: bool, outputs: &mut Outputs) {
-        self.room = if full { LogSpace::None } else { LogSpace::Enough };
-        if self.gives_way() {
-            return self.leave_office(outputs);
+        self.log_space = if full { LogSpace::None } else { LogSpace::Enough };
+        if self.should_transfer_leadership() {
+            return self.suspend_leadership(outputs);
         }
         let Some(leader) = &mut self.leader else { return };
-        match self.room {
+        match self.log_space {
             LogSpace::None => outputs.settled.extend(leader.give_up(&Unavailable::DiskFull)),
             // Re-derive the background proposals that were refused meanwhile.
             LogSpace::Enough => leader.outstanding = Some(Cursor::default()),
         }
     }
 
-    fn take_office(&mut self, term: u64, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+    fn activate_leadership(&mut self, term: u64, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let meta = self.load_meta()?;
         self.last_at = self.last_at.max(meta.at);
         self.time.begin(self.last_at, self.node_time);
@@ -165,27 +165,27 @@ impl Partition {
     /// whose events would be lost. Removals are left to the senders.
     fn begin_feed(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
         let Some(mut wanted) = self.tuning.feed.clone() else { return Ok(()) };
-        let standing = self.see(feed::standing)?;
-        let known: Vec<String> = standing.subscriptions.into_iter().map(|known| known.name).collect();
+        let status = self.see(feed::standing)?;
+        let known: Vec<String> = status.subscriptions.into_iter().map(|known| known.name).collect();
         wanted.subscriptions.retain(|name| !known.contains(name));
-        if standing.keep == 0 || !wanted.subscriptions.is_empty() {
-            wanted.keep = wanted.keep.max(standing.keep);
+        if status.keep == 0 || !wanted.subscriptions.is_empty() {
+            wanted.keep = wanted.keep.max(status.keep);
             wanted.subscriptions.extend(known);
             self.propose(Request::Partition(Command::ConfigureFeed(wanted)), None, now, outputs)?;
         }
-        let tells_of_lease = matches!(self.machine, Machine::Partition { id: PartitionId(0), .. });
+        let emits_lease_events = matches!(self.machine, Machine::Partition { id: PartitionId(0), .. });
         // No move completes before this log has its epoch. Only the catalog knows the status of a later epoch.
         let has_moved = self.leads().is_some_and(|epoch| epoch.lease.0 > 1);
-        if !tells_of_lease || has_moved || standing.lease.is_some() {
+        if !emits_lease_events || has_moved || status.lease.is_some() {
             return Ok(());
         }
-        let upto = LeasePlace { epoch: 1, stands: LeaseStands::Granted.into() };
+        let upto = LeaseCursor { epoch: 1, stands: LeaseState::Granted.into() };
         let begin = TellOfLease { after: None, upto, events: Vec::new() };
         self.propose(Request::Partition(Command::TellOfLease(begin)), None, now, outputs)
     }
 
     /// Stops all leader work. Uncommitted entries may never commit.
-    pub(crate) fn leave_office(&mut self, outputs: &mut Outputs) {
+    pub(crate) fn suspend_leadership(&mut self, outputs: &mut Outputs) {
         let Some(leader) = self.leader.take() else { return };
         outputs.settled.extend(leader.end());
         outputs.perform.push(Perform::LeadingEnded);

@@ -25,7 +25,7 @@ use crate::mutants;
 
 /// Cooldown for the target of a failed leadership transfer, because each attempt blocks proposals. Ten seconds in
 /// production.
-const HEIR_RESTS_TICKS: u32 = 100;
+const TRANSFEREE_COOLDOWN_TICKS: u32 = 100;
 
 /// A group's desired membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,9 +33,9 @@ pub struct MembersWanted {
     /// The desired voters.
     pub replicas: BTreeSet<ReplicaId>,
     /// Old members that occupy the node of a desired one, each mapped to the replica that it blocks.
-    pub in_the_way: BTreeMap<ReplicaId, ReplicaId>,
+    pub blocking: BTreeMap<ReplicaId, ReplicaId>,
     /// Whether the group has other members, none of whose nodes is reachable.
-    pub are_unheard: bool,
+    pub are_unreachable: bool,
 }
 
 impl MembersWanted {
@@ -44,18 +44,18 @@ impl MembersWanted {
     pub fn of(
         placement: &PlacementView,
         own: u64,
-        heard: &BTreeMap<u64, NodeId>,
-        is_heard_now: impl Fn(NodeId) -> bool,
+        known_nodes: &BTreeMap<u64, NodeId>,
+        is_reachable: impl Fn(NodeId) -> bool,
     ) -> Self {
         let others = || placement.replicas.iter().filter(|it| it.replica != own);
-        let are_unheard = others().count() > 0 && !others().any(|it| is_heard_now(it.node));
+        let are_unreachable = others().count() > 0 && !others().any(|it| is_reachable(it.node));
         let replicas = placement.replicas.iter().map(|replica| ReplicaId(replica.replica)).collect();
-        let there = heard.iter().filter_map(|(replica, node)| {
-            let heir = placement.replicas.iter().find(|heir| heir.node == *node)?;
-            Some((ReplicaId(*replica), ReplicaId(heir.replica)))
+        let there = known_nodes.iter().filter_map(|(replica, node)| {
+            let successor = placement.replicas.iter().find(|successor| successor.node == *node)?;
+            Some((ReplicaId(*replica), ReplicaId(successor.replica)))
         });
-        let in_the_way = there.filter(|(replica, _)| !BTreeSet::contains(&replicas, replica)).collect();
-        Self { replicas, in_the_way, are_unheard }
+        let blocking = there.filter(|(replica, _)| !BTreeSet::contains(&replicas, replica)).collect();
+        Self { replicas, blocking, are_unreachable }
     }
 }
 
@@ -98,9 +98,9 @@ impl Partition {
     }
 
     /// Whether it is waiting for a leader while none could reach it, so this time does not count.
-    pub(crate) fn listens_in_vain(&self) -> bool {
-        let are_unheard = || self.wanted_members.as_ref().is_some_and(|wanted| wanted.are_unheard);
-        let is_deaf = || !self.tuning.serving.lasts() || are_unheard();
+    pub(crate) fn is_unreachable_by_leader(&self) -> bool {
+        let are_unreachable = || self.wanted_members.as_ref().is_some_and(|wanted| wanted.are_unreachable);
+        let is_deaf = || !self.tuning.serving.lasts() || are_unreachable();
         self.group.listens() && is_deaf() && !mutants::active("only-voter-listens-to-nobody")
     }
 
@@ -108,23 +108,26 @@ impl Partition {
     /// failed transfer come first, because proposals are refused during the transfer. Does nothing
     /// on a follower.
     pub(crate) fn on_hand_over(&mut self, to: &[u64]) -> Result<(), Halt> {
-        let mut heirs: Vec<_> = to.iter().copied().map(ReplicaId).filter(|_| self.leader.is_some()).collect();
-        heirs.sort_by_key(|heir| (!self.group.has_heard(*heir), self.was_asked_in_vain(*heir)));
-        self.take_first(heirs.into_iter().map(Step::HandOver))
+        let mut successors: Vec<_> =
+            to.iter().copied().map(ReplicaId).filter(|_| self.leader.is_some()).collect();
+        successors.sort_by_key(|successor| {
+            (!self.group.is_recently_active(*successor), self.has_failed_transfer(*successor))
+        });
+        self.take_first(successors.into_iter().map(Step::HandOver))
     }
 
     /// A corrupt replica declines a transfer, and one whose disk accepts no writes never catches up.
-    fn was_asked_in_vain(&self, heir: ReplicaId) -> bool {
-        self.leader.as_ref().is_some_and(|leader| leader.heirs_asked.contains_key(&heir))
-            && self.group.heir() != Some(heir)
+    fn has_failed_transfer(&self, successor: ReplicaId) -> bool {
+        self.leader.as_ref().is_some_and(|leader| leader.transferees.contains_key(&successor))
+            && self.group.transferee() != Some(successor)
             && !mutants::active("same-heir-asked-for-ever")
     }
 
     /// Advances the cooldowns of transfer targets.
-    pub(crate) fn tick_heirs(&mut self) {
-        if let Some(Leader { heirs_asked, .. }) = &mut self.leader {
-            heirs_asked.values_mut().for_each(|ticks| *ticks += 1);
-            heirs_asked.retain(|_, ticks| *ticks < HEIR_RESTS_TICKS);
+    pub(crate) fn tick_transferees(&mut self) {
+        if let Some(Leader { transferees, .. }) = &mut self.leader {
+            transferees.values_mut().for_each(|ticks| *ticks += 1);
+            transferees.retain(|_, ticks| *ticks < TRANSFEREE_COOLDOWN_TICKS);
         }
     }
 
@@ -156,7 +159,7 @@ impl Partition {
 
     /// Whether this event may enable the next step, which would otherwise wait for a tick.
     pub(crate) fn brings_members_on(&self, event: &Event) -> bool {
-        matches!(event, Event::Ticked(_) | Event::Wanted(_) | Event::Stored { .. })
+        matches!(event, Event::Ticked(_) | Event::DesiredMembers(_) | Event::Stored { .. })
             || matches!(event, Event::Received { from, .. } if self.group.members().learners.contains(&ReplicaId(*from)))
     }
 
@@ -167,15 +170,15 @@ impl Partition {
         };
         let (members, own) = (self.group.members(), self.group.replica());
         let is_done = members.voters == wanted.replicas && members.learners.is_empty();
-        if is_done || self.group.heir().is_some() || mutants::active("wanted-members-forgotten") {
+        if is_done || self.group.transferee().is_some() || mutants::active("wanted-members-forgotten") {
             return Ok(());
         }
         let (silent, mut ready): (BTreeSet<_>, _) =
             members.members().into_iter().partition(|member| self.group.is_silent(*member));
-        ready.retain(|member| self.group.has_caught_up(*member) && !self.was_asked_in_vain(*member));
+        ready.retain(|member| self.group.has_caught_up(*member) && !self.has_failed_transfer(*member));
         let mut steps = LeaderView { members, wanted, own, silent, ready }.steps();
         // The target will soon respond or count as unresponsive.
-        steps.retain(|step| !matches!(step, Step::HandOver(heir) if !self.group.has_heard(*heir)));
+        steps.retain(|step| !matches!(step, Step::HandOver(heir) if !self.group.is_recently_active(*heir)));
         self.take_first(steps)
     }
 
@@ -192,8 +195,8 @@ impl Partition {
                 Err(error) => return Err(error.into()),
             }
         }
-        if let (Some(leader), Some(heir)) = (&mut self.leader, self.group.heir()) {
-            leader.heirs_asked.insert(heir, 0);
+        if let (Some(leader), Some(successor)) = (&mut self.leader, self.group.transferee()) {
+            leader.transferees.insert(successor, 0);
         }
         Ok(())
     }
@@ -211,7 +214,7 @@ impl LeaderView<'_> {
         {
             return vec![removal(gone)];
         }
-        let first = self.in_the_way().min_by_key(|(member, _)| self.members.voters.contains(member));
+        let first = self.blocking_members().min_by_key(|(member, _)| self.members.voters.contains(member));
         let usual = first.map_or_else(|| self.straight_on(), |(first, _)| self.around(first));
         self.without_the_silent().into_iter().chain(usual).collect()
     }
@@ -227,13 +230,13 @@ impl LeaderView<'_> {
     }
 
     /// Blocking members, each with the replica that needs its node.
-    fn in_the_way(&self) -> impl Iterator<Item = (ReplicaId, ReplicaId)> {
-        let all = self.wanted.in_the_way.iter().map(|(old, new)| (*old, *new));
+    fn blocking_members(&self) -> impl Iterator<Item = (ReplicaId, ReplicaId)> {
+        let all = self.wanted.blocking.iter().map(|(old, new)| (*old, *new));
         all.filter(|(old, _)| self.members.contains(*old))
     }
 
     fn unhindered(&self) -> impl Iterator<Item = ReplicaId> {
-        self.coming().filter(|new| self.in_the_way().all(|(_, hindered)| hindered != *new))
+        self.coming().filter(|new| self.blocking_members().all(|(_, blocked)| blocked != *new))
     }
 
     fn can_lead(&self, voter: &ReplicaId) -> bool {
@@ -242,7 +245,7 @@ impl LeaderView<'_> {
 
     fn hand_overs(&self) -> Vec<Step> {
         let stay = self.members.voters.intersection(&self.wanted.replicas).copied();
-        stay.filter(|heir| self.can_lead(heir)).map(Step::HandOver).collect()
+        stay.filter(|successor| self.can_lead(successor)).map(Step::HandOver).collect()
     }
 
     /// Removes an unresponsive outgoing voter without waiting for all new members. A new witness starts only at an
@@ -254,11 +257,11 @@ impl LeaderView<'_> {
             return Vec::new();
         };
         let (witnesses, with_rows): (Vec<_>, Vec<_>) = self.unhindered().partition(|new| new.is_witness());
-        let is_there = |new: &ReplicaId| self.members.learners.contains(new) && !self.silent.contains(new);
-        if with_rows.is_empty() && witnesses.iter().any(is_there) {
+        let is_ready = |new: &ReplicaId| self.members.learners.contains(new) && !self.silent.contains(new);
+        if with_rows.is_empty() && witnesses.iter().any(is_ready) {
             return vec![removal(old)];
         }
-        with_rows.into_iter().filter(is_there).map(|new| exchange(old, new)).collect()
+        with_rows.into_iter().filter(is_ready).map(|new| exchange(old, new)).collect()
     }
 
     /// The steps to take when `member` blocks another replica.
@@ -290,13 +293,14 @@ impl LeaderView<'_> {
             return vec![Step::Change(vec![MemberChange::Learner(missing)])];
         }
         let (learners, leaving): (Vec<_>, Vec<_>) = (self.coming().collect(), self.leaving().collect());
-        let has_heir = !self.hand_overs().is_empty() && !mutants::active("leader-replaced-by-way-of-four");
+        let has_successor =
+            !self.hand_overs().is_empty() && !mutants::active("leader-replaced-by-way-of-four");
         match (&learners[..], &leaving[..]) {
             // In one change. Four voters in between would need three, and two of them may be at one site.
             ([new], [old]) if *old != self.own => vec![exchange(*old, *new)],
             // The leader is probably nearest to its replacement, so it sends the snapshot first.
-            ([new], [_]) if has_heir && !self.ready.contains(new) => Vec::new(),
-            ([_], [_]) if has_heir => self.hand_overs(),
+            ([new], [_]) if has_successor && !self.ready.contains(new) => Vec::new(),
+            ([_], [_]) if has_successor => self.hand_overs(),
             ([_, ..], _) => promotions(&learners, self.members.voters.len()),
             _ if leaving.contains(&self.own) => self.hand_overs(),
             _ => {
@@ -345,29 +349,29 @@ mod tests {
     }
 
     /// Replica 1 leads, and all follow.
-    fn sight<'a>(members: &'a Membership, wanted: &'a MembersWanted) -> LeaderView<'a> {
+    fn leader_view<'a>(members: &'a Membership, wanted: &'a MembersWanted) -> LeaderView<'a> {
         LeaderView { members, wanted, own: ReplicaId(1), silent: set(&[]), ready: members.members() }
     }
 
     fn step(voters: &[u64], learners: &[u64], wanted: &[u64]) -> Vec<Step> {
-        sight(&members(voters, learners), &only(wanted)).steps()
+        leader_view(&members(voters, learners), &only(wanted)).steps()
     }
 
     fn change(changes: &[MemberChange]) -> Vec<Step> {
         vec![Step::Change(changes.to_vec())]
     }
 
-    fn hand_overs(heirs: &[u64]) -> Vec<Step> {
-        set(heirs).into_iter().map(Step::HandOver).collect()
+    fn hand_overs(successors: &[u64]) -> Vec<Step> {
+        set(successors).into_iter().map(Step::HandOver).collect()
     }
 
     /// The voters after each step that changes them, where replica 1 leads and nothing is refused.
-    fn voters_on_the_way(wanted: &[u64], in_the_way: &[(u64, u64)]) -> Vec<Vec<u64>> {
-        let in_the_way = in_the_way.iter().map(|(old, new)| (ReplicaId(*old), ReplicaId(*new))).collect();
-        let wanted = MembersWanted { replicas: set(wanted), in_the_way, are_unheard: false };
+    fn intermediate_voters(wanted: &[u64], blocking: &[(u64, u64)]) -> Vec<Vec<u64>> {
+        let blocking = blocking.iter().map(|(old, new)| (ReplicaId(*old), ReplicaId(*new))).collect();
+        let wanted = MembersWanted { replicas: set(wanted), blocking, are_unreachable: false };
         let (mut members, mut voters) = (members(&[1, 2, 3], &[]), Vec::new());
         for _ in 0..10 {
-            let [Step::Change(changes), ..] = &sight(&members, &wanted).steps()[..] else { break };
+            let [Step::Change(changes), ..] = &leader_view(&members, &wanted).steps()[..] else { break };
             let before = members.voters.clone();
             for change in changes {
                 match *change {
@@ -385,13 +389,13 @@ mod tests {
 
     #[test]
     fn a_blocking_voter_is_removed_after_unblocked_members_are_promoted() {
-        let voters = voters_on_the_way(&[1, 4, 5], &[(3, 5)]);
+        let voters = intermediate_voters(&[1, 4, 5], &[(3, 5)]);
         assert_eq!(voters, [&[1, 2, 3, 4][..], &[1, 2, 4], &[1, 4, 5]]);
     }
 
     #[test]
     fn two_blocking_voters_are_replaced_one_at_a_time() {
-        let voters = voters_on_the_way(&[1, 4, 5], &[(2, 4), (3, 5)]);
+        let voters = intermediate_voters(&[1, 4, 5], &[(2, 4), (3, 5)]);
         assert_eq!(voters, [&[1, 3][..], &[1, 3, 4], &[1, 4], &[1, 4, 5]]);
     }
 
@@ -418,14 +422,14 @@ mod tests {
         const OLD: u64 = ReplicaId::WITNESSES_FROM + 3;
         const NEW: u64 = ReplicaId::WITNESSES_FROM + 5;
         let ways = |members: Membership, wanted: &[u64], silent: &[u64]| {
-            LeaderView { silent: set(silent), ..sight(&members, &only(wanted)) }.without_the_silent()
+            LeaderView { silent: set(silent), ..leader_view(&members, &only(wanted)) }.without_the_silent()
         };
-        let (comes, goes) = (Voter(ReplicaId(4)), Remove(ReplicaId(2)));
-        assert_eq!(ways(members(&[1, 2, OLD], &[4, NEW]), &[1, 4, NEW], &[2]), change(&[comes, goes]));
-        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2]), change(&[goes]));
+        let (added, removed) = (Voter(ReplicaId(4)), Remove(ReplicaId(2)));
+        assert_eq!(ways(members(&[1, 2, OLD], &[4, NEW]), &[1, 4, NEW], &[2]), change(&[added, removed]));
+        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2]), change(&[removed]));
         assert_eq!(ways(members(&[1, 2, OLD], &[NEW]), &[1, 4, NEW], &[2]), [], "one with rows will come");
-        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[]), [], "it is heard");
-        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2, NEW]), [], "nobody waits for it");
+        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[]), [], "it is reachable");
+        assert_eq!(ways(members(&[1, 2, 3], &[NEW]), &[1, 3, NEW], &[2, NEW]), [], "it has no waiter");
     }
 
     #[test]
@@ -436,7 +440,7 @@ mod tests {
     #[test]
     fn a_leader_is_replaced_through_four_voters_only_if_no_other_can_lead() {
         let (members, wanted) = (members(&[1, 2, 3], &[4]), only(&[2, 3, 4]));
-        let steps = |ready| LeaderView { ready: set(ready), ..sight(&members, &wanted) }.steps();
+        let steps = |ready| LeaderView { ready: set(ready), ..leader_view(&members, &wanted) }.steps();
         assert_eq!(steps(&[2, 3]), [], "the fourth gets its rows first");
         assert_eq!(steps(&[3, 4]), hand_overs(&[3]));
         assert_eq!(steps(&[4]), change(&[MemberChange::Voter(ReplicaId(4))]));
@@ -445,7 +449,7 @@ mod tests {
     #[test]
     fn a_change_in_progress_is_not_interrupted() {
         let joint = Membership { outgoing: set(&[1]), ..members(&[1, 2], &[]) };
-        assert_eq!(sight(&joint, &only(&[1])).steps(), []);
+        assert_eq!(leader_view(&joint, &only(&[1])).steps(), []);
     }
 
     #[test]
@@ -462,34 +466,36 @@ mod tests {
             left: Vec::new(),
             founded: None,
         };
-        let heard = [(1, 1), (2, 2), (3, 3), (4, 4), (5, 1)].map(|(replica, node)| (replica, NodeId(node)));
-        let wanted = MembersWanted::of(&placement, 2, &heard.into(), |_| true);
+        let known_nodes =
+            [(1, 1), (2, 2), (3, 3), (4, 4), (5, 1)].map(|(replica, node)| (replica, NodeId(node)));
+        let wanted = MembersWanted::of(&placement, 2, &known_nodes.into(), |_| true);
         let is_own = |node| placement.replicas.iter().any(|it| it.replica == 2 && it.node == node);
-        assert!(MembersWanted::of(&placement, 2, &heard.into(), is_own).are_unheard);
+        assert!(MembersWanted::of(&placement, 2, &known_nodes.into(), is_own).are_unreachable);
         assert_eq!(
             wanted,
             MembersWanted {
                 replicas: set(&[2, 3, 5]),
-                in_the_way: [(ReplicaId(1), ReplicaId(5))].into(),
-                are_unheard: false
+                blocking: [(ReplicaId(1), ReplicaId(5))].into(),
+                are_unreachable: false
             }
         );
         let members = members(&[1, 2, 3], &[4]);
         let ways = [removal(ReplicaId(1)), Step::Change(vec![MemberChange::Learner(ReplicaId(5))])];
-        assert_eq!(LeaderView { own: ReplicaId(2), ..sight(&members, &wanted) }.steps(), ways);
-        assert_eq!(sight(&members, &wanted).steps(), hand_overs(&[2, 3]));
+        assert_eq!(LeaderView { own: ReplicaId(2), ..leader_view(&members, &wanted) }.steps(), ways);
+        assert_eq!(leader_view(&members, &wanted).steps(), hand_overs(&[2, 3]));
     }
 
     #[test]
     fn a_blocking_leader_transfers_leadership_even_if_no_voter_remains() {
-        let wanted = MembersWanted { in_the_way: [(ReplicaId(1), ReplicaId(3))].into(), ..only(&[3]) };
-        assert_eq!(sight(&members(&[1, 2], &[]), &wanted).steps(), hand_overs(&[2]));
+        let wanted = MembersWanted { blocking: [(ReplicaId(1), ReplicaId(3))].into(), ..only(&[3]) };
+        assert_eq!(leader_view(&members(&[1, 2], &[]), &wanted).steps(), hand_overs(&[2]));
     }
 
     #[test]
     fn an_unresponsive_voter_is_removed_first_if_the_blocking_one_cannot_be() {
-        let wanted = MembersWanted { in_the_way: [(ReplicaId(3), ReplicaId(4))].into(), ..only(&[4]) };
-        let steps = LeaderView { silent: set(&[2]), ..sight(&members(&[1, 2, 3], &[4]), &wanted) }.steps();
+        let wanted = MembersWanted { blocking: [(ReplicaId(3), ReplicaId(4))].into(), ..only(&[4]) };
+        let steps =
+            LeaderView { silent: set(&[2]), ..leader_view(&members(&[1, 2, 3], &[4]), &wanted) }.steps();
         assert_eq!(
             (steps.first(), steps.last()),
             (Some(&removal(ReplicaId(3))), Some(&removal(ReplicaId(2))))

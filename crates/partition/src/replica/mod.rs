@@ -18,4 +18,4 @@ pub(super) mod tuning;
 
 pub use self::handle::ReplicaHandle;
 pub use self::members::{MembersWanted, Pace};
-pub use leadership::ASIDE_TICKS;
+pub use leadership::LEADER_PAUSE_TICKS;

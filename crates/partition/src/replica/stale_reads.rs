@@ -11,7 +11,7 @@ use std::time::Duration;
 use engine::id::PartitionId;
 use platform::Clock;
 
-use super::freshness::{AsOf, Whole};
+use super::freshness::{AsOf, CaughtUp};
 use crate::address::{Address, Waiting};
 use crate::mailbox::Admission;
 use crate::messages::{Query, QueryResult, Unavailable};
@@ -19,7 +19,7 @@ use crate::messages::{Query, QueryResult, Unavailable};
 /// Retry delay while the local replica gains or loses leadership.
 const AGAIN: Duration = Duration::from_millis(100);
 /// Timeout for those retries.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
     static LOOKING: Arc<StaleReads>;
@@ -105,13 +105,13 @@ impl StaleReads {
         self,
         does: impl Future<Output = T>,
     ) -> Result<(T, Option<StaleRead>), StaleReadError> {
-        let looking = Arc::new(self);
-        let done = LOOKING.scope(Arc::clone(&looking), does).await;
-        let inside = std::mem::take(&mut *looking.lock());
-        match inside.refused {
-            Some(StaleReadError::NoReplica(_)) if looking.reads_catalog => Err(StaleReadError::NoCatalog),
+        let stale_reads = Arc::new(self);
+        let done = LOOKING.scope(Arc::clone(&stale_reads), does).await;
+        let inner = std::mem::take(&mut *stale_reads.lock());
+        match inner.refused {
+            Some(StaleReadError::NoReplica(_)) if stale_reads.reads_catalog => Err(StaleReadError::NoCatalog),
             Some(why) => Err(why),
-            None => Ok((done, inside.oldest.map(|seen| StaleRead { missing: inside.missing, ..seen }))),
+            None => Ok((done, inner.oldest.map(|seen| StaleRead { missing: inner.missing, ..seen }))),
         }
     }
 
@@ -134,7 +134,7 @@ impl StaleReads {
         &self,
         (partition, here): (PartitionId, impl Fn() -> Option<Address>),
         admission: &Admission,
-        question: Query,
+        query: Query,
     ) -> Result<QueryResult, Unavailable> {
         let begun = self.clock.monotonic();
         loop {
@@ -142,12 +142,12 @@ impl StaleReads {
                 self.lock().refused = Some(StaleReadError::NoReplica(partition));
                 return Err(Unavailable::NotLeading);
             };
-            let (waiting, told) = Waiting::new(admission.enter().ok_or(Unavailable::Overloaded)?);
-            address.question(Box::new(Query::Here(Box::new(question.clone()))), waiting);
-            match told.await.unwrap_or(Err(Unavailable::NotLeading)) {
+            let (waiting, reply) = Waiting::new(admission.enter().ok_or(Unavailable::Overloaded)?);
+            address.submit_query(Box::new(Query::Here(Box::new(query.clone()))), waiting);
+            match reply.await.unwrap_or(Err(Unavailable::NotLeading)) {
                 Ok(QueryResult::Here(answer, as_of)) => return self.see(as_of).map(|()| *answer),
                 // The replica lost leadership during the query.
-                Err(Unavailable::NotLeading) if self.since(begun) < PATIENCE => {
+                Err(Unavailable::NotLeading) if self.since(begun) < TIMEOUT => {
                     tokio::time::sleep(AGAIN).await;
                 }
                 // A witness has no rows to show.
@@ -155,7 +155,7 @@ impl StaleReads {
                     self.lock().refused = Some(StaleReadError::NoReplica(partition));
                     return Err(Unavailable::NotLeading);
                 }
-                told => return told,
+                reply => return reply,
             }
         }
     }
@@ -167,18 +167,18 @@ impl StaleReads {
     fn see(&self, as_of: AsOf) -> Result<(), Unavailable> {
         let age = match as_of.whole {
             // A linearizable read has age zero, however long it took.
-            Whole::Now => Some(Duration::ZERO),
+            CaughtUp::Now => Some(Duration::ZERO),
             // Ages are reported in milliseconds; a stale read must not round to zero.
-            Whole::At(at) => Some(self.since(at).max(Duration::from_millis(1))),
-            Whole::Unknown => None,
+            CaughtUp::At(at) => Some(self.since(at).max(Duration::from_millis(1))),
+            CaughtUp::Unknown => None,
         };
-        let (seen, mut inside) = (StaleRead { as_of, age, missing: Vec::new() }, self.lock());
+        let (seen, mut inner) = (StaleRead { as_of, age, missing: Vec::new() }, self.lock());
         if let Some(allowed) = self.age_max.filter(|allowed| age.is_none_or(|age| age > *allowed)) {
-            inside.refused = Some(StaleReadError::TooOld { partition: as_of.partition, age, allowed });
+            inner.refused = Some(StaleReadError::TooOld { partition: as_of.partition, age, allowed });
             return Err(Unavailable::NotLeading);
         }
-        if inside.oldest.as_ref().is_none_or(|oldest| seen.is_older_than(oldest)) {
-            inside.oldest = Some(seen);
+        if inner.oldest.as_ref().is_none_or(|oldest| seen.is_older_than(oldest)) {
+            inner.oldest = Some(seen);
         }
         Ok(())
     }

@@ -60,7 +60,8 @@ impl Partition {
     pub fn is_spare(&mut self, leaders: &storage::Applied) -> bool {
         // After a restart the log yields committed entries only after a sync. If none will happen, use what is known.
         let known = self.committing.entries().last().map_or(self.committed.index, |entry| entry.id.index);
-        let is_judged = known >= self.group.commit() || self.halted.is_some() || self.room == LogSpace::None;
+        let is_judged =
+            known >= self.group.commit() || self.halted.is_some() || self.log_space == LogSpace::None;
         !self.compare(leaders) && !self.group.is_forked() && is_judged
     }
 
@@ -70,8 +71,8 @@ impl Partition {
     }
 
     /// Whether it has forked, or has a state mismatch that no quorum can resolve.
-    pub fn is_disputed(&self) -> bool {
-        self.has_what_leaders_lack() || self.group.is_disputed()
+    pub fn has_state_mismatch(&self) -> bool {
+        self.has_what_leaders_lack() || self.group.has_state_mismatch()
     }
 
     /// A leader that advances the local commit index has all earlier entries.
@@ -171,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_log_that_lost_commands_is_a_fork_however_it_continued() {
-        assert!(forks("|abcd", "|ab|xyz|w"), "put back to the middle of an epoch");
+        assert!(forks("|abcd", "|ab|xyz|w"), "restored to the middle of an epoch");
         assert!(forks("|ab|cd", "|ab|xyz"), "the same epoch was elected again");
         assert!(forks("|ab|cd", "|ab|.xyz"), "and began with a change of members");
         assert!(forks("|abcdefg", "|ab|x"), "it has not come as far");

@@ -10,7 +10,7 @@ use runtime::transport::edition::Agreed;
 
 use super::backpressure::Backpressure;
 use crate::budget::Budget;
-use crate::payloads::Apart;
+use crate::payloads::PayloadThresholds;
 use crate::serving::Serving;
 
 /// A core's tuning parameters. `sim` uses tiny values.
@@ -42,7 +42,7 @@ pub struct Tuning {
     /// Maximum bytes of large payloads sent ahead of one delivery. A single message's payloads may exceed it.
     pub provided_max: usize,
     /// Thresholds for out-of-line payloads.
-    pub apart: Apart,
+    pub apart: PayloadThresholds,
     /// The largest work item that workers accept, in bytes.
     pub work_item_bytes: usize,
     /// After how many entries replicas compare their rows. All have to use the same number.
@@ -74,7 +74,7 @@ impl Default for Tuning {
             messages_max: 256,
             activities: Durability::Committed,
             provided_max: 4 << 20,
-            apart: Apart::default(),
+            apart: PayloadThresholds::default(),
             work_item_bytes: engine::limits::WORK_ITEM_BYTES_MAX,
             compared_every: 1_024,
             is_checked: false,

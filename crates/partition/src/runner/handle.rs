@@ -35,13 +35,13 @@ impl Eq for RunnerHandle {}
 #[derive(Debug, Default)]
 struct Inner {
     mail: Mailbox<Delivery>,
-    runner: Mutex<Option<Manned>>,
+    runner: Mutex<Option<RunnerState>>,
     /// The liveness signal of the thread that holds the runner.
     pulse: Pulse,
 }
 
 #[derive(Debug)]
-struct Manned {
+struct RunnerState {
     runner: Runner,
     /// The monotonic time at which the runner thread wakes if no message arrives.
     sleeps_until: Option<Duration>,
@@ -55,8 +55,8 @@ thread_local! {
 impl RunnerHandle {
     /// Wraps a runner, whose thread must call [`RunnerHandle::run`].
     pub fn new(runner: Runner) -> Self {
-        let manned = Manned { runner, sleeps_until: None };
-        Self(Arc::new(Inner { runner: Mutex::new(Some(manned)), ..Inner::default() }))
+        let active = RunnerState { runner, sleeps_until: None };
+        Self(Arc::new(Inner { runner: Mutex::new(Some(active)), ..Inner::default() }))
     }
 
     /// The pending messages.
@@ -76,10 +76,10 @@ impl RunnerHandle {
     }
 
     fn wake_or_defer(&self) {
-        let is_noted = BROUGHT.with_borrow_mut(|brought| {
-            let Some(brought) = brought else { return false };
-            if !brought.contains(self) {
-                brought.push(self.clone());
+        let is_noted = BROUGHT.with_borrow_mut(|pending| {
+            let Some(pending) = pending else { return false };
+            if !pending.contains(self) {
+                pending.push(self.clone());
             }
             true
         });
@@ -89,19 +89,19 @@ impl RunnerHandle {
     }
 
     /// The runner thread's loop. Returns when the runner is stopped.
-    pub fn run(&self, clock: &dyn Clock, calm: fn()) {
+    pub fn run(&self, clock: &dyn Clock, on_idle: fn()) {
         loop {
             let mut runner = self.runner();
-            let Some(manned) = runner.as_mut() else { return };
-            self.0.pulse.step(|| manned.runner.work(&self.0.mail));
-            if manned.runner.has_stopped() {
+            let Some(active) = runner.as_mut() else { return };
+            self.0.pulse.step(|| active.runner.work(&self.0.mail));
+            if active.runner.has_stopped() {
                 *runner = None;
                 return;
             }
-            let until = manned.runner.wakes_at();
-            manned.sleeps_until = until;
+            let until = active.runner.wakes_at();
+            active.sleeps_until = until;
             drop(runner);
-            self.0.mail.wait_calmly(|| Some(until?.saturating_sub(clock.monotonic())), calm);
+            self.0.mail.wait_with_idle(|| Some(until?.saturating_sub(clock.monotonic())), on_idle);
         }
     }
 
@@ -117,12 +117,12 @@ impl RunnerHandle {
             // The current holder rechecks the mailbox when it finishes.
             Err(TryLockError::WouldBlock) => return false,
         };
-        let Some(manned) = runner.as_mut().filter(|manned| !manned.runner.is_due()) else { return false };
-        self.0.pulse.step(|| manned.runner.work(&self.0.mail));
-        let until = manned.runner.wakes_at();
-        let sleeps_too_long = until.is_some_and(|at| manned.sleeps_until.is_none_or(|until| at < until));
-        if sleeps_too_long || manned.runner.has_stopped() {
-            manned.sleeps_until = until;
+        let Some(active) = runner.as_mut().filter(|active| !active.runner.is_due()) else { return false };
+        self.0.pulse.step(|| active.runner.work(&self.0.mail));
+        let until = active.runner.wakes_at();
+        let sleeps_too_long = until.is_some_and(|at| active.sleeps_until.is_none_or(|until| at < until));
+        if sleeps_too_long || active.runner.has_stopped() {
+            active.sleeps_until = until;
             self.0.mail.nudge();
         }
         drop(runner);
@@ -132,7 +132,7 @@ impl RunnerHandle {
         true
     }
 
-    fn runner(&self) -> MutexGuard<'_, Option<Manned>> {
+    fn runner(&self) -> MutexGuard<'_, Option<RunnerState>> {
         self.0.runner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -165,9 +165,9 @@ impl BatchGuard {
 
     /// Flushes the batch. Returns `true` if some of it ran inline, so replies may be ready.
     pub fn settle(&mut self) -> bool {
-        let brought = BROUGHT.with_borrow_mut(|brought| brought.as_mut().map(std::mem::take));
+        let pending = BROUGHT.with_borrow_mut(|pending| pending.as_mut().map(std::mem::take));
         let mut has_acted = false;
-        for runner_handle in brought.into_iter().flatten() {
+        for runner_handle in pending.into_iter().flatten() {
             if self.steps_left > 0 && or_abort(|| runner_handle.step_in()) {
                 self.steps_left -= 1;
                 has_acted = true;
@@ -206,14 +206,14 @@ mod tests {
     #[test]
     fn a_small_batch_runs_inline_on_the_sender_when_the_batch_ends() {
         let runner_handle = runner_handle();
-        let mut gathering = BatchGuard::begin();
+        let mut batch_guard = BatchGuard::begin();
         let ((first, mut one), (second, mut two)) = (release(), release());
         runner_handle.post(first);
         runner_handle.post(second);
         assert!(one.try_recv().is_err(), "nothing happens until all is there");
-        assert!(gathering.settle());
+        assert!(batch_guard.settle());
         assert!(one.try_recv().is_ok() && two.try_recv().is_ok());
-        assert!(!gathering.settle(), "there was nothing more");
+        assert!(!batch_guard.settle(), "there was nothing more");
     }
 
     /// Panics once its flag is set.
@@ -237,10 +237,10 @@ mod tests {
         if std::env::var_os(IS_CHILD).is_some() {
             let clock = Arc::new(Fragile::default());
             let runner_handle = RunnerHandle::new(Runner::new(clock.clone(), AgreedTime::default()));
-            let mut gathering = BatchGuard::begin();
+            let mut batch_guard = BatchGuard::begin();
             runner_handle.post(release().0);
             clock.0.store(true, std::sync::atomic::Ordering::Relaxed);
-            gathering.settle();
+            batch_guard.settle();
             return;
         }
         let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
@@ -252,13 +252,13 @@ mod tests {
     #[test]
     fn large_batches_and_those_for_a_busy_runner_are_left_to_the_thread() {
         let runner_handle = runner_handle();
-        let mut gathering = BatchGuard::begin();
+        let mut batch_guard = BatchGuard::begin();
         let busy = runner_handle.runner();
         runner_handle.post(release().0);
-        assert!(!gathering.settle());
+        assert!(!batch_guard.settle());
         drop(busy);
         (0..LITTLE).for_each(|_| runner_handle.post(release().0));
-        assert!(!gathering.settle());
+        assert!(!batch_guard.settle());
         assert_eq!(runner_handle.mail().len(), LITTLE + 1, "all of it waits");
     }
 
@@ -270,13 +270,13 @@ mod tests {
             move || runner_handle.run(&SimClock::new(Duration::from_secs(1)), || {})
         });
         let (delivery, released) = release();
-        let gathering = BatchGuard::begin();
+        let batch_guard = BatchGuard::begin();
         runner_handle.post(delivery);
-        drop(gathering);
+        drop(batch_guard);
         assert!(released.blocking_recv().is_ok());
-        let mut gathering = BatchGuard::begin();
+        let mut batch_guard = BatchGuard::begin();
         runner_handle.post(Delivery::Stop);
-        gathering.settle();
-        thread.join().expect("it ends, whoever has taken the order to stop");
+        batch_guard.settle();
+        thread.join().expect("it ends, whichever thread received the stop");
     }
 }

@@ -6,7 +6,7 @@ use engine::time::Timestamp;
 
 use super::waiters::Waiters;
 use crate::core::Partition;
-use crate::executor::{EffectExecutor, Trouble};
+use crate::executor::{EffectExecutor, ReplicaCondition};
 use crate::log_writer::{Demand, Inline};
 use crate::messages::{Event, Outputs};
 use crate::replica::Pace;
@@ -20,7 +20,7 @@ enum Rows {
     /// It has only its own rows.
     Own,
     /// A received snapshot awaits the log's decision.
-    Brought,
+    SnapshotStaged,
 }
 
 /// A partition's timer requirements.
@@ -34,7 +34,7 @@ pub(super) struct Waits {
 
 /// How many other partitions settle in the same round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Company {
+pub(super) enum RoundLoad {
     /// None, and nothing else waits for this thread: it may write its records itself.
     Idle,
     /// No others, but the thread has more work.
@@ -54,38 +54,38 @@ pub(super) struct HostedReplica {
     pub(super) waits: Waits,
     rows: Rows,
     /// Which conditions were last reported as active.
-    troubles: [bool; Trouble::ALL.len()],
+    conditions: [bool; ReplicaCondition::ALL.len()],
     /// How long this round's records may wait for a commit; `None` if they need none.
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 }
 
 impl HostedReplica {
-    pub(super) fn new(partition: Partition, outside: EffectExecutor) -> Self {
+    pub(super) fn new(partition: Partition, executor: EffectExecutor) -> Self {
         Self {
             partition,
-            outside,
+            outside: executor,
             outputs: Outputs::default(),
             waiters: Waiters::default(),
             waits: Waits { wake_at: None, pace: Pace::None },
             rows: Rows::Own,
-            troubles: Default::default(),
-            patience: None,
+            conditions: Default::default(),
+            timeout: None,
         }
     }
 
     /// Steps the core with an event.
-    pub(super) fn hear(&mut self, event: Event, now: Timestamp) {
-        if let Event::Brought { .. } = event {
-            self.rows = Rows::Brought;
-        } else if let Event::Wanted(wanted) = &event {
-            self.outside.replica_handle.has_heard(wanted);
+    pub(super) fn step_core(&mut self, event: Event, now: Timestamp) {
+        if let Event::SnapshotStaged { .. } = event {
+            self.rows = Rows::SnapshotStaged;
+        } else if let Event::DesiredMembers(wanted) = &event {
+            self.outside.replica_handle.record_desired_members(wanted);
         }
         self.partition.step(event, now, &mut self.outputs);
     }
 
     /// Ends a batch. A partition that settles alone on a busy runner submits its records first,
     /// overlapping the write with its effects.
-    pub(super) fn settle(&mut self, now: Timestamp, company: Company) {
+    pub(super) fn settle(&mut self, now: Timestamp, load: RoundLoad) {
         let Self { partition, outside, outputs, waiters, .. } = self;
         partition.settle(now, outputs);
         let deadline = partition.take_deadline(outputs);
@@ -93,24 +93,24 @@ impl HostedReplica {
         self.waits = Waits { wake_at: outputs.wake_at.take(), pace: partition.pace() };
         outside.replica_handle.set_forked(partition.is_forked());
         outside.publish_signals(partition);
-        if self.rows == Rows::Brought {
+        if self.rows == Rows::SnapshotStaged {
             outside.replace(partition, outputs.replaced.take());
-            self.rows = if partition.is_replaced() { Rows::Brought } else { Rows::Own };
+            self.rows = if partition.is_replaced() { Rows::SnapshotStaged } else { Rows::Own };
         }
-        tell_troubles(outside, &mut self.troubles, partition);
+        report_conditions(outside, &mut self.conditions, partition);
         let is_urgent = outside.gather(outputs.log.drain(..)) | std::mem::take(&mut outputs.flush);
-        self.patience = if is_urgent { Some(Duration::ZERO) } else { deadline };
-        if let Some(patience) = self.patience.take_if(|_| company == Company::Alone) {
-            outside.submit(partition.take_demand(), patience);
+        self.timeout = if is_urgent { Some(Duration::ZERO) } else { deadline };
+        if let Some(delay_max) = self.timeout.take_if(|_| load == RoundLoad::Alone) {
+            outside.submit(partition.take_demand(), delay_max);
             outside.log.flush(Inline::Never);
         }
         if let Some(store) = outputs.store.take() {
             outside.store(partition, store);
         }
-        if company != Company::Many {
-            say(outside, outputs);
+        if load != RoundLoad::Many {
+            flush_outputs(outside, outputs);
         }
-        outside.carry(partition, outputs.behind.drain(..));
+        outside.send_snapshots(partition, outputs.behind.drain(..));
         for perform in outputs.perform.drain(..) {
             outside.perform(partition, perform, now);
         }
@@ -132,25 +132,25 @@ impl HostedReplica {
 
     /// Flushes the outputs deferred to the end of the round.
     pub(super) fn follow_up(&mut self) {
-        if let Some(patience) = self.patience {
-            self.outside.submit(self.partition.take_demand(), patience);
+        if let Some(delay_max) = self.timeout {
+            self.outside.submit(self.partition.take_demand(), delay_max);
         }
         if !self.outputs.messages.is_empty() {
-            say(&self.outside, &mut self.outputs);
+            flush_outputs(&self.outside, &mut self.outputs);
         }
     }
 
     /// Starts or schedules the commit of this round's records. Returns `true` if it ran inline.
     pub(super) fn flush(&mut self, inline: Inline) -> bool {
-        self.patience.take().is_some() && self.outside.log.flush(inline)
+        self.timeout.take().is_some() && self.outside.log.flush(inline)
     }
 
     /// Notifies pending callers that this replica no longer leads.
     pub(super) fn leave(mut self) {
         self.outside.submit(Demand::default(), Duration::ZERO);
         self.outside.log.flush(Inline::Never);
-        for (trouble, stands) in Trouble::ALL.into_iter().zip(self.troubles) {
-            self.outside.replicas_with(trouble).dec_by(stands.into());
+        for (condition, is_active) in ReplicaCondition::ALL.into_iter().zip(self.conditions) {
+            self.outside.replicas_with(condition).dec_by(is_active.into());
         }
         if let Some(store) = self.partition.last_store() {
             self.outside.store(&self.partition, store);
@@ -159,18 +159,18 @@ impl HostedReplica {
     }
 }
 
-fn say(outside: &EffectExecutor, outputs: &mut Outputs) {
+fn flush_outputs(executor: &EffectExecutor, outputs: &mut Outputs) {
     let messages = u64::try_from(outputs.messages.len()).unwrap_or(u64::MAX);
-    outside.metrics.partitions.replica_messages.inc_by(messages);
+    executor.metrics.partitions.replica_messages.inc_by(messages);
     for (to, bytes) in outputs.messages.drain(..) {
-        outside.replica_handle.send(to, bytes);
+        executor.replica_handle.send(to, bytes);
     }
 }
 
-fn tell_troubles(outside: &EffectExecutor, told: &mut [bool], partition: &Partition) {
-    for (trouble, told) in Trouble::ALL.into_iter().zip(told) {
-        if std::mem::replace(told, trouble.stands(partition)) != *told {
-            outside.tell_trouble(trouble, *told);
+fn report_conditions(executor: &EffectExecutor, reported: &mut [bool], partition: &Partition) {
+    for (condition, reported) in ReplicaCondition::ALL.into_iter().zip(reported) {
+        if std::mem::replace(reported, condition.stands(partition)) != *reported {
+            executor.report_condition(condition, *reported);
         }
     }
 }

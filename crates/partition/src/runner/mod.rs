@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 
-use self::hosted_replica::{Company, HostedReplica, Waits};
+use self::hosted_replica::{HostedReplica, RoundLoad, Waits};
 use self::slices::Slices;
 use self::waiters::Waiter;
 use super::address::{Delivery, MailFlow, Waiting};
@@ -31,14 +31,14 @@ const TICK: Duration = Duration::from_millis(100);
 /// The tick of idle groups. They detect a lost leader on a live node correspondingly later.
 const SLOW_TICK: Duration = Duration::from_secs(2);
 
-/// The number of partitions in a round from which [`Company::Many`] applies.
+/// The number of partitions in a round from which [`RoundLoad::Many`] applies.
 const MANY: usize = 16;
 
 /// A set of replicas and their wake-up times.
 #[derive(Debug)]
 pub struct Runner {
     /// Boxed, because replicas are large and tree nodes are half empty.
-    residents: BTreeMap<u64, Box<HostedReplica>>,
+    replicas: BTreeMap<u64, Box<HostedReplica>>,
     /// Each replica's timer requirements. Separate from the large replicas, because every round scans them.
     waits: BTreeMap<u64, Waits>,
     clock: StampClock,
@@ -58,7 +58,7 @@ impl Runner {
     /// A runner without partitions.
     pub fn new(clock: Arc<dyn platform::clock::Clock>, agreed: AgreedTime) -> Self {
         Self {
-            residents: BTreeMap::new(),
+            replicas: BTreeMap::new(),
             waits: BTreeMap::new(),
             clock: StampClock::new(clock, agreed),
             wake_at: None,
@@ -113,7 +113,7 @@ impl Runner {
             !self.has_stopped
         });
         let serve =
-            |delivery| touched.extend(Self::deliver((&mut self.residents, &mut self.waits), delivery, now));
+            |delivery| touched.extend(Self::deliver((&mut self.replicas, &mut self.waits), delivery, now));
         self.left_over.round(deliveries, Delivery::flow, || self.clock.monotonic(), serve);
         if self.has_stopped {
             return false;
@@ -135,25 +135,25 @@ impl Runner {
 
     /// Settles the round's partitions and submits their records. Returns whether it committed them inline.
     fn settle(&mut self, touched: &BTreeSet<u64>, is_idle: bool, now: Timestamp) -> bool {
-        let (company, inline) = match touched.len() {
-            1 if is_idle => (Company::Idle, Inline::Allowed),
-            1 => (Company::Alone, Inline::Never),
-            ..MANY if is_idle => (Company::Few, Inline::IfTrickle),
-            ..MANY => (Company::Few, Inline::Never),
-            _ => (Company::Many, Inline::Never),
+        let (load, inline) = match touched.len() {
+            1 if is_idle => (RoundLoad::Idle, Inline::Allowed),
+            1 => (RoundLoad::Alone, Inline::Never),
+            ..MANY if is_idle => (RoundLoad::Few, Inline::IfTrickle),
+            ..MANY => (RoundLoad::Few, Inline::Never),
+            _ => (RoundLoad::Many, Inline::Never),
         };
         for slot in touched {
-            let Some(resident) = enter(&mut self.residents, *slot) else { continue };
-            resident.settle(now, company);
+            let Some(hosted) = enter(&mut self.replicas, *slot) else { continue };
+            hosted.settle(now, load);
         }
         for slot in touched {
-            let Some(resident) = enter(&mut self.residents, *slot) else { continue };
-            resident.follow_up();
-            self.waits.insert(*slot, resident.waits);
+            let Some(hosted) = enter(&mut self.replicas, *slot) else { continue };
+            hosted.follow_up();
+            self.waits.insert(*slot, hosted.waits);
         }
         let mut has_committed = false;
         for slot in touched {
-            has_committed |= self.residents.get_mut(slot).is_some_and(|resident| resident.flush(inline));
+            has_committed |= self.replicas.get_mut(slot).is_some_and(|hosted| hosted.flush(inline));
         }
         has_committed
     }
@@ -172,10 +172,10 @@ impl Runner {
     /// not cause false timeouts.
     fn tick(&mut self, pace: Pace, now: Timestamp) -> Vec<u64> {
         let (at, mut ticked) = (self.clock.monotonic(), Vec::new());
-        for (slot, resident) in &mut self.residents {
-            if resident.waits.pace == pace {
-                panics::attribute_to(&resident.outside.replica_handle);
-                resident.partition.step(Event::Ticked(at), now, &mut resident.outputs);
+        for (slot, hosted) in &mut self.replicas {
+            if hosted.waits.pace == pace {
+                panics::attribute_to(&hosted.outside.replica_handle);
+                hosted.partition.step(Event::Ticked(at), now, &mut hosted.outputs);
                 ticked.push(*slot);
             }
         }
@@ -185,11 +185,11 @@ impl Runner {
     /// Handles a clock correction, which invalidates all deadlines.
     fn time_is_set(&mut self, now: Timestamp) -> Vec<u64> {
         (self.wake_at, self.tick_at, self.slow_tick_at) = (None, None, None);
-        for resident in self.residents.values_mut() {
-            panics::attribute_to(&resident.outside.replica_handle);
-            resident.partition.step(Event::TimeSet, now, &mut resident.outputs);
+        for hosted in self.replicas.values_mut() {
+            panics::attribute_to(&hosted.outside.replica_handle);
+            hosted.partition.step(Event::TimeSet, now, &mut hosted.outputs);
         }
-        self.residents.keys().copied().collect()
+        self.replicas.keys().copied().collect()
     }
 
     fn woken(&self, now: Timestamp) -> impl Iterator<Item = u64> {
@@ -199,68 +199,69 @@ impl Runner {
 
     /// Passes one message to its partition. Returns the slot if it needs settling.
     fn deliver(
-        (residents, waits): (&mut BTreeMap<u64, Box<HostedReplica>>, &mut BTreeMap<u64, Waits>),
+        (replicas, waits): (&mut BTreeMap<u64, Box<HostedReplica>>, &mut BTreeMap<u64, Waits>),
         delivery: Delivery,
         now: Timestamp,
     ) -> Option<u64> {
         match delivery {
-            Delivery::Adopt { slot, resident } => {
-                let (partition, outside) = *resident;
-                residents.insert(slot, Box::new(HostedReplica::new(partition, outside)));
-                enter(residents, slot)?.hear(Event::Woke, now);
+            Delivery::Adopt { slot, replica: hosted } => {
+                let (partition, executor) = *hosted;
+                replicas.insert(slot, Box::new(HostedReplica::new(partition, executor)));
+                enter(replicas, slot)?.step_core(Event::Woke, now);
                 Some(slot)
             }
             Delivery::Release { slot, done } => {
                 waits.remove(&slot);
-                if let Some(resident) = residents.remove(&slot) {
-                    resident.leave();
+                if let Some(hosted) = replicas.remove(&slot) {
+                    hosted.leave();
                 }
                 // The caller may have stopped waiting.
                 let _gone = done.send(());
                 None
             }
             Delivery::Event { slot, event } => {
-                enter(residents, slot)?.hear(event, now);
+                enter(replicas, slot)?.step_core(event, now);
                 Some(slot)
             }
             Delivery::Ask { slot, request, waiting } => {
-                let (resident, waiting) = enter_or_refuse(residents, slot, waiting)?;
-                let ticket = Some(resident.waiters.add(Waiter::Reply(waiting)));
-                resident.hear(Event::Asked { request, ticket, is_joinable: false }, now);
+                let (hosted, waiting) = enter_or_refuse(replicas, slot, waiting)?;
+                let ticket = Some(hosted.waiters.add(Waiter::Reply(waiting)));
+                hosted.step_core(Event::Command { request, ticket, is_joinable: false }, now);
                 Some(slot)
             }
             Delivery::AskAll { slot, requests, waiting } => {
-                let (resident, waiting) = enter_or_refuse(residents, slot, waiting)?;
-                for (ticket, request) in resident.waiters.add_batch(requests.len(), waiting).zip(requests) {
-                    resident.hear(Event::Asked { request, ticket: Some(ticket), is_joinable: true }, now);
+                let (hosted, waiting) = enter_or_refuse(replicas, slot, waiting)?;
+                for (ticket, request) in hosted.waiters.add_batch(requests.len(), waiting).zip(requests) {
+                    hosted
+                        .step_core(Event::Command { request, ticket: Some(ticket), is_joinable: true }, now);
                 }
                 Some(slot)
             }
-            Delivery::Question { slot, mut question, waiting } => {
-                let (resident, waiting) = enter_or_refuse(residents, slot, waiting)?;
-                if let Query::Fitness(fitness) = &mut *question {
-                    resident.outside.judge(fitness);
+            Delivery::Query { slot, mut query, waiting } => {
+                let (hosted, waiting) = enter_or_refuse(replicas, slot, waiting)?;
+                if let Query::Fitness(coverage) = &mut *query {
+                    hosted.outside.judge(coverage);
                 }
-                let ticket = resident.waiters.add(Waiter::Answer(waiting));
-                resident.hear(Event::Questioned { question: *question, ticket }, now);
+                let ticket = hosted.waiters.add(Waiter::Answer(waiting));
+                hosted.step_core(Event::Query { query: *query, ticket }, now);
                 Some(slot)
             }
-            Delivery::Claim { slot, grant } => match enter(residents, slot) {
+            Delivery::Claim { slot, grant } => match enter(replicas, slot) {
                 None => {
                     grant.nothing();
                     None
                 }
-                Some(resident) => {
-                    resident.outside.hand_out(&mut resident.partition, &grant.work(), grant, now);
+                Some(hosted) => {
+                    hosted.outside.hand_out(&mut hosted.partition, &grant.work(), grant, now);
                     Some(slot)
                 }
             },
             Delivery::Visit { slot, visitor } => {
-                visitor.0(&mut enter(residents, slot)?.partition);
+                visitor.0(&mut enter(replicas, slot)?.partition);
                 Some(slot)
             }
             Delivery::Compare { slot, leaders, is_spare } => {
-                let _gone = is_spare.send(enter(residents, slot)?.partition.is_spare(&leaders));
+                let _gone = is_spare.send(enter(replicas, slot)?.partition.is_spare(&leaders));
                 Some(slot)
             }
             Delivery::Stop => None,
@@ -270,20 +271,20 @@ impl Runner {
 
 /// Like [`enter`], but fails the caller if the replica is gone.
 fn enter_or_refuse<T>(
-    residents: &mut BTreeMap<u64, Box<HostedReplica>>,
+    replicas: &mut BTreeMap<u64, Box<HostedReplica>>,
     slot: u64,
     waiting: Waiting<T>,
 ) -> Option<(&mut HostedReplica, Waiting<T>)> {
-    let Some(resident) = enter(residents, slot) else {
-        waiting.tell(Err(Unavailable::NotLeading));
+    let Some(hosted) = enter(replicas, slot) else {
+        waiting.respond(Err(Unavailable::NotLeading));
         return None;
     };
-    Some((resident, waiting))
+    Some((hosted, waiting))
 }
 
 /// Looks up a replica, and attributes panics on this thread to it.
-fn enter(residents: &mut BTreeMap<u64, Box<HostedReplica>>, slot: u64) -> Option<&mut HostedReplica> {
-    let resident = residents.get_mut(&slot)?;
-    panics::attribute_to(&resident.outside.replica_handle);
-    Some(resident)
+fn enter(replicas: &mut BTreeMap<u64, Box<HostedReplica>>, slot: u64) -> Option<&mut HostedReplica> {
+    let hosted = replicas.get_mut(&slot)?;
+    panics::attribute_to(&hosted.outside.replica_handle);
+    Some(hosted)
 }

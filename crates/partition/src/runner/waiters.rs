@@ -47,7 +47,7 @@ impl Waiters {
         self.last_ticket += count as u64;
         let outcomes = vec![Err(Unavailable::Unknown); count];
         if count == 0 {
-            waiting.tell(Ok(outcomes));
+            waiting.respond(Ok(outcomes));
         } else {
             self.batches.insert(Ticket(first), Batch { waiting, outcomes, unsettled: count });
         }
@@ -56,8 +56,8 @@ impl Waiters {
 
     pub(super) fn settle(&mut self, ticket: Ticket, settled: Settled) {
         match (self.single.remove(&ticket), settled) {
-            (Some(Waiter::Reply(waiting)), Settled::Reply(outcome)) => waiting.tell(outcome),
-            (Some(Waiter::Answer(waiting)), Settled::Answer(outcome)) => waiting.tell(outcome),
+            (Some(Waiter::Reply(waiting)), Settled::Reply(outcome)) => waiting.respond(outcome),
+            (Some(Waiter::Answer(waiting)), Settled::Answer(outcome)) => waiting.respond(outcome),
             (None, Settled::Reply(outcome)) => self.settle_in_batch(ticket, outcome),
             (Some(_), Settled::Reply(_)) | (_, Settled::Answer(_)) => {}
         }
@@ -72,7 +72,7 @@ impl Waiters {
         if batch.unsettled == 0
             && let Some(batch) = self.batches.remove(&first)
         {
-            batch.waiting.tell(Ok(batch.outcomes));
+            batch.waiting.respond(Ok(batch.outcomes));
         }
     }
 
@@ -80,12 +80,12 @@ impl Waiters {
     pub(super) fn fail_all(self) {
         for waiter in self.single.into_values() {
             match waiter {
-                Waiter::Reply(waiting) => waiting.tell(Err(Unavailable::Unknown)),
-                Waiter::Answer(waiting) => waiting.tell(Err(Unavailable::NotLeading)),
+                Waiter::Reply(waiting) => waiting.respond(Err(Unavailable::Unknown)),
+                Waiter::Answer(waiting) => waiting.respond(Err(Unavailable::NotLeading)),
             }
         }
         for batch in self.batches.into_values() {
-            batch.waiting.tell(Ok(batch.outcomes));
+            batch.waiting.respond(Ok(batch.outcomes));
         }
     }
 }

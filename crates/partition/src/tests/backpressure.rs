@@ -13,7 +13,7 @@ const TIMERS: u16 = 10_000;
 pub(super) fn as_on_a_server(solo: &mut Solo) {
     let (limits, larger) = (&mut solo.partition.tuning.backpressure, (8 << 20) / CHANGES_MAX);
     limits.leaders_at *= larger;
-    limits.chores_at *= larger;
+    limits.background_at *= larger;
 }
 
 fn start(number: u64) -> Event {
@@ -41,14 +41,15 @@ fn ahead() -> (Solo, Event) {
 }
 
 fn count(solo: &Solo, why_not: Option<&Unavailable>) -> usize {
-    let is_so = |told: &&Settled| matches!(told, Settled::Reply(reply) if reply.as_ref().err() == why_not);
-    solo.settled.iter().filter(is_so).count()
+    let is_match =
+        |outcome: &&Settled| matches!(outcome, Settled::Reply(reply) if reply.as_ref().err() == why_not);
+    solo.settled.iter().filter(is_match).count()
 }
 
 #[test]
 fn commands_wait_for_a_checkpoint_that_is_far_behind_and_reads_do_not() {
     let (mut solo, stored) = ahead();
-    solo.feed(Event::Questioned { question: Query::Counts, ticket: Ticket(99) });
+    solo.feed(Event::Query { query: Query::Counts, ticket: Ticket(99) });
     assert!(matches!(solo.settled.pop(), Some(Settled::Answer(Ok(_)))));
     solo.feed(stored);
     assert_eq!(count(&solo, None), STARTS);
@@ -58,7 +59,7 @@ fn commands_wait_for_a_checkpoint_that_is_far_behind_and_reads_do_not() {
 fn a_command_queued_too_long_is_refused_and_never_applied() {
     let (mut solo, stored) = ahead();
     let (started, applied) = (count(&solo, None), solo.partition.applied());
-    solo.now = solo.now.plus(solo.partition.tuning.backpressure.patience);
+    solo.now = solo.now.plus(solo.partition.tuning.backpressure.timeout);
     solo.feed(Event::Woke);
     solo.feed(stored);
     assert_eq!(count(&solo, Some(&Unavailable::Overloaded)), STARTS - started);
@@ -116,7 +117,7 @@ fn a_large_commit_is_answered_over_several_rounds_or_when_the_leader_is_deposed(
     }
     let mut outputs = Outputs::default();
     solo.partition.on_deposed(&mut outputs).expect("it does not halt");
-    solo.settled.extend(outputs.settled.into_iter().map(|(_, told)| told));
+    solo.settled.extend(outputs.settled.into_iter().map(|(_, outcome)| outcome));
     assert_eq!(count(&solo, None), 5);
 }
 

@@ -6,7 +6,7 @@ use engine::event::{
 };
 use engine::id::EntityId;
 use engine::partition::command::{
-    CompleteEntityBatch, EntityOperation, LockWay, MessageBody, OperationAction, OperationActionKind,
+    CompleteEntityBatch, EntityOperation, LockRoute, MessageBody, OperationAction, OperationActionKind,
     OperationResult, Purge, PurgeFilter, SignalEntity,
 };
 
@@ -124,16 +124,16 @@ fn rows_with_a_trace(agreed: Agreed) -> [usize; 2] {
 fn a_signal_keeps_its_trace_context_only_when_every_node_supports_it() {
     assert!(!rows_with_a_trace(Agreed::default()).contains(&0));
     let before = Agreed::not_yet();
-    before.hear(3);
+    before.raise_to(3);
     assert_eq!(rows_with_a_trace(before), [0, 0]);
 }
 
 #[test]
 fn a_lock_request_is_routed_through_its_orchestration_only_when_every_node_supports_it() {
-    for (edition, way) in [(3, LockWay::Straight), (4, LockWay::FromOrchestration)] {
+    for (cluster_version, way) in [(3, LockRoute::Straight), (4, LockRoute::FromOrchestration)] {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         solo.partition.tuning.agreed = Agreed::not_yet();
-        solo.partition.tuning.agreed.hear(edition);
+        solo.partition.tuning.agreed.raise_to(cluster_version);
         solo.start_order();
         let lock = EntityLockRequested { lock_set: vec!["@counter@a".to_owned()], ..Default::default() };
         let kind = Some(EntityMessage::EntityLockRequested(lock));

@@ -7,11 +7,11 @@ use crate::registry::ReplicaRegistry;
 use crate::snapshots::SnapshotTransfers;
 
 /// The replies when `event` hits a corrupt history.
-fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
+fn replies_to(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);
     let event = event(&mut solo);
-    rot_history(&disk);
+    corrupt_history(&disk);
     solo.partition.rows.clear();
     let mut outputs = Outputs::default();
     solo.partition.step(event, solo.now, &mut outputs);
@@ -23,14 +23,14 @@ fn told(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
 #[test]
 fn a_command_on_unreadable_rows_fails_with_a_halt_error() {
     let answers = |solo: &mut Solo| Request::Partition(solo.answer_to_turn(vec![done()]));
-    let told = told(|solo| Event::asked(answers(solo), Some(Ticket(8))));
+    let told = replies_to(|solo| Event::asked(answers(solo), Some(Ticket(8))));
     assert!(matches!(told[..], [(Ticket(8), Settled::Reply(Err(Unavailable::Halted(_))))]), "{told:?}");
 }
 
 #[test]
 fn a_query_on_unreadable_rows_fails_with_a_halt_error() {
-    let question = || Query::History { instance: order(), after: 0, limit: 100 };
-    let told = told(|_| Event::Questioned { question: question(), ticket: Ticket(8) });
+    let query = || Query::History { instance: order(), after: 0, limit: 100 };
+    let told = replies_to(|_| Event::Query { query: query(), ticket: Ticket(8) });
     assert!(matches!(told[..], [(Ticket(8), Settled::Answer(Err(Unavailable::Halted(_))))]), "{told:?}");
 }
 
@@ -42,11 +42,11 @@ fn a_leader_too_corrupt_to_start_a_snapshot_transfers_leadership() {
     let (runner_handle, registry) = (RunnerHandle::default(), ReplicaRegistry::default());
     let outside = outside(&runner_handle);
     registry.put(Arc::clone(&outside.replica_handle), outside.address.clone());
-    outside.carry(&mut solo.partition, [2].into_iter());
-    outside.copies.send(SnapshotJob::Stop);
+    outside.send_snapshots(&mut solo.partition, [2].into_iter());
+    outside.snapshots.send(SnapshotJob::Stop);
     let (clock, received) = (SimClock::new(Duration::ZERO), outside.metrics.partitions.copied_bytes.clone());
     SnapshotTransfers::new(
-        outside.copies.clone(),
+        outside.snapshots.clone(),
         registry,
         SpaceShortages::default(),
         Arc::new(clock),

@@ -11,10 +11,10 @@ impl Solo {
     }
 
     /// Submits commands in one round. Returns the number of new entries, and the replies in log order.
-    fn ask_together(&mut self, commands: Vec<Command>) -> (u64, Vec<Reply>) {
+    fn submit_batch(&mut self, commands: Vec<Command>) -> (u64, Vec<Reply>) {
         let before = self.partition.applied().index;
-        let asked = |(command, ticket)| Event::asked(Request::Partition(command), Some(Ticket(ticket)));
-        let mut events: Vec<Event> = commands.into_iter().zip(1..).map(asked).collect();
+        let to_event = |(command, ticket)| Event::asked(Request::Partition(command), Some(Ticket(ticket)));
+        let mut events: Vec<Event> = commands.into_iter().zip(1..).map(to_event).collect();
         self.settled.clear();
         while !events.is_empty() {
             events = self.round(events);
@@ -29,20 +29,20 @@ impl Solo {
 
 #[test]
 fn turns_share_an_entry_from_edition_5_despite_a_stale_turn_and_an_activity_between_them() {
-    for (edition, entries) in [(4, 4), (5, 2)] {
+    for (cluster_version, entries) in [(4, 4), (5, 2)] {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         solo.partition.tuning.agreed = Agreed::not_yet();
-        solo.partition.tuning.agreed.hear(edition);
+        solo.partition.tuning.agreed.raise_to(cluster_version);
         solo.start_order();
         solo.complete_turn(vec![charge()]);
         let activity = solo.answer_to_activity(solo.offered_activity());
         let [a, b] = ["a", "b"].map(|id| solo.first_turn(id, vec![charge()]));
         let stale = CompleteOrchestrationTurn { instance: "purged".to_owned(), ..Default::default() };
 
-        let found = solo.ask_together(vec![a, Command::CompleteOrchestrationTurn(stale), activity, b]);
+        let found = solo.submit_batch(vec![a, Command::CompleteOrchestrationTurn(stale), activity, b]);
 
         let replies = vec![Reply::Done, Reply::Refused(Refusal::StaleWorkItem), Reply::Done, Reply::Done];
-        assert_eq!(found, (entries, replies), "edition {edition}");
+        assert_eq!(found, (entries, replies), "cluster version {cluster_version}");
         for (id, ended) in [("a", Ended::Accepted), ("purged", Ended::Refused), ("b", Ended::Accepted)] {
             assert!(
                 solo.performed.contains(&Perform::TurnEnded(InstanceId::parse(id).unwrap(), ended)),
@@ -59,6 +59,6 @@ fn a_fan_out_or_failure_gets_its_own_entry() {
     for actions in [vec![charge(); 17], vec![action(1, ActionKind::CompleteOrchestration(failed))]] {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         let turns = vec![solo.first_turn("a", vec![charge()]), solo.first_turn("b", actions)];
-        assert_eq!(solo.ask_together(turns), (2, vec![Reply::Done; 2]));
+        assert_eq!(solo.submit_batch(turns), (2, vec![Reply::Done; 2]));
     }
 }

@@ -2,7 +2,7 @@
 
 use engine::catalog::{self, DeleteHub};
 use engine::partition::command::RaiseEpoch;
-use engine::partition::feed::command::{ConfigureFeed, LeasePlace, LeaseStands};
+use engine::partition::feed::command::{ConfigureFeed, LeaseCursor, LeaseState};
 use platform::fault::SimClock;
 
 use super::*;
@@ -15,13 +15,13 @@ fn a_new_leader_discards_its_cached_desired_membership() {
     let has =
         |solo: &Solo| [2, 3].map(|replica| solo.partition.group().members().contains(ReplicaId(replica)));
     let wanted = MembersWanted { replicas: [1, 2, 3].map(ReplicaId).into(), ..MembersWanted::default() };
-    solo.feed(Event::Wanted(wanted.clone()));
+    solo.feed(Event::DesiredMembers(wanted.clone()));
     assert_eq!(has(&solo), [true, false], "the second step is for the next tick");
     // Suspend and resume leadership.
     solo.feed(Event::TimeSet);
     solo.feed(Event::Ticked(Duration::ZERO));
     assert_eq!(has(&solo), [true, false]);
-    solo.feed(Event::Wanted(wanted));
+    solo.feed(Event::DesiredMembers(wanted));
     assert_eq!(has(&solo), [true, true]);
 }
 
@@ -37,16 +37,16 @@ fn lease_events_start_before_the_first_move_can_complete() {
         // Suspend and resume leadership.
         solo.feed(Event::TimeSet);
         solo.feed(Event::Ticked(Duration::ZERO));
-        let standing = solo.partition.see(engine::partition::feed::standing).expect("healthy rows");
-        assert_eq!(standing.keep, 10);
-        standing.lease
+        let status = solo.partition.see(engine::partition::feed::standing).expect("healthy rows");
+        assert_eq!(status.keep, 10);
+        status.lease
     };
-    let first = Some(LeasePlace { epoch: 1, stands: LeaseStands::Granted.into() });
+    let first = Some(LeaseCursor { epoch: 1, stands: LeaseState::Granted.into() });
     assert_eq!(begin_after(None), first);
     let begun = Command::ConfigureFeed(wanted.clone());
     assert_eq!(begin_after(Some(begun)), first, "the last leader got no further than the feed");
     let moved = RaiseEpoch { lease: 2, owner: "east".to_owned(), ..RaiseEpoch::default() };
-    assert_eq!(begin_after(Some(Command::RaiseEpoch(moved))), None, "old moves are no news");
+    assert_eq!(begin_after(Some(Command::RaiseEpoch(moved))), None, "old moves emit no events");
 }
 
 #[test]
@@ -63,9 +63,9 @@ fn a_new_subscription_starts_before_the_first_request_and_removes_no_other() {
         // Suspend and resume leadership.
         solo.feed(Event::TimeSet);
         solo.feed(Event::Ticked(Duration::ZERO));
-        let standing = solo.partition.see(engine::partition::feed::standing).expect("healthy rows");
-        let subscriptions = standing.subscriptions.into_iter().map(|known| known.name).collect();
-        assert_eq!(ConfigureFeed { keep: standing.keep, subscriptions }, after);
+        let status = solo.partition.see(engine::partition::feed::standing).expect("healthy rows");
+        let subscriptions = status.subscriptions.into_iter().map(|known| known.name).collect();
+        assert_eq!(ConfigureFeed { keep: status.keep, subscriptions }, after);
     }
 }
 

@@ -232,8 +232,8 @@ impl Solo {
 
     fn status(&mut self) -> Option<StatusName> {
         self.settled.clear();
-        let question = Query::Instance { instance: order(), with_values: true };
-        self.feed(Event::Questioned { question, ticket: Ticket(1) });
+        let query = Query::Instance { instance: order(), with_values: true };
+        self.feed(Event::Query { query, ticket: Ticket(1) });
         match self.settled.pop() {
             Some(Settled::Answer(Ok(QueryResult::Instance(found)))) => found.map(|found| found.status),
             other => panic!("no answer but {other:?}"),
@@ -372,10 +372,10 @@ fn with_stored_history(disk: &Arc<SimDisk>) -> Solo {
     solo
 }
 
-fn rot_history(disk: &SimDisk) {
+fn corrupt_history(disk: &SimDisk) {
     let file = disk.contents(Path::new(TABLES)).expect("there are tables");
-    let rot = file.windows(6).enumerate().filter(|(_, bytes)| bytes == b"charge");
-    for (offset, _) in rot {
+    let offsets = file.windows(6).enumerate().filter(|(_, bytes)| bytes == b"charge");
+    for (offset, _) in offsets {
         assert!(disk.flip_bit(Path::new(TABLES), offset as u64, 1));
     }
 }
@@ -384,13 +384,13 @@ fn rot_history(disk: &SimDisk) {
 fn a_corrupt_row_in_a_turn_halts_the_partition_and_fails_pending_callers() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = with_stored_history(&disk);
-    rot_history(&disk);
+    corrupt_history(&disk);
     let mut outputs = Outputs::default();
-    let question = Query::Instance { instance: order(), with_values: false };
+    let query = Query::Instance { instance: order(), with_values: false };
     let raised = Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() });
     let request = Request::Partition(raised);
     solo.partition.step(Event::asked(request, Some(Ticket(8))), solo.now, &mut outputs);
-    solo.partition.step(Event::Questioned { question, ticket: Ticket(9) }, solo.now, &mut outputs);
+    solo.partition.step(Event::Query { query, ticket: Ticket(9) }, solo.now, &mut outputs);
     assert!(outputs.settled.is_empty(), "both wait for the disk");
 
     let work = Work::Turn { instance: order() };
@@ -398,9 +398,11 @@ fn a_corrupt_row_in_a_turn_halts_the_partition_and_fails_pending_callers() {
     let runner_handle = RunnerHandle::default();
     let outside = outside(&runner_handle);
     outside.hand_out(&mut solo.partition, &work, grant, solo.now);
-    let mut heard = Vec::new();
-    runner_handle.mail().receive(&mut heard, || None);
-    let Some(Delivery::Event { event, .. }) = heard.pop() else { panic!("it tells itself: {heard:?}") };
+    let mut received = Vec::new();
+    runner_handle.mail().receive(&mut received, || None);
+    let Some(Delivery::Event { event, .. }) = received.pop() else {
+        panic!("it notifies itself: {received:?}")
+    };
     solo.partition.step(event, solo.now, &mut outputs);
     let why = outputs.halted.expect("it halts as for any other reason");
     assert!(why.to_string().contains(TABLES), "{why}");
@@ -433,7 +435,7 @@ fn outside(runner_handle: &RunnerHandle) -> EffectExecutor {
             (TABLES.into(), Default::default()),
             (disk, Links::none()),
         )),
-        copies: Mailbox::default(),
+        snapshots: Mailbox::default(),
         lead: Box::new(NoListener),
         address,
         hub: None,
@@ -442,7 +444,7 @@ fn outside(runner_handle: &RunnerHandle) -> EffectExecutor {
         metrics: Arc::new(Metrics::new("test", Duration::ZERO)),
         follow: Arc::default(),
         riding: Vec::new(),
-        riding_vouch: false,
+        riding_needs_marker: false,
         riding_number: 0,
         written: 0,
     }
@@ -508,8 +510,8 @@ fn a_command_is_not_answered_before_it_is_durable() {
     });
     let request = Request::Partition(start);
     solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
-    let question = Query::Instance { instance: order(), with_values: false };
-    solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);
+    let query = Query::Instance { instance: order(), with_values: false };
+    solo.partition.step(Event::Query { query, ticket: Ticket(10) }, solo.now, &mut outputs);
     solo.partition.settle(solo.now, &mut outputs);
     assert!(outputs.settled.is_empty(), "neither the start nor a read of it may be answered yet");
     assert!(outputs.perform.iter().any(|perform| matches!(perform, Perform::OfferTurn { .. })));
@@ -535,8 +537,8 @@ fn outputs_from_before_a_process_pause_are_withheld_after_the_lease_expires() {
     };
     let request = Request::Partition(Command::StartOrchestration(start));
     solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
-    let question = Query::Instance { instance: order(), with_values: false };
-    solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);
+    let query = Query::Instance { instance: order(), with_values: false };
+    solo.partition.step(Event::Query { query, ticket: Ticket(10) }, solo.now, &mut outputs);
     solo.partition.settle(solo.now, &mut outputs);
     let number = outputs.log.last().expect("records to write").number;
     let mut later = Outputs::default();
@@ -544,13 +546,13 @@ fn outputs_from_before_a_process_pause_are_withheld_after_the_lease_expires() {
     assert!(matches!(later.settled.as_slice(), [(_, Settled::Reply(Ok(_))), (_, Settled::Answer(Ok(_)))]));
     clock.advance(Duration::from_secs(31));
     solo.partition.settle(solo.now, &mut later);
-    let told: Vec<_> = later.settled.iter().map(|(_, settled)| settled).collect();
+    let replies: Vec<_> = later.settled.iter().map(|(_, settled)| settled).collect();
     assert!(
         matches!(
-            told.as_slice(),
+            replies.as_slice(),
             [Settled::Reply(Err(Unavailable::Unknown)), Settled::Answer(Err(Unavailable::NotLeading))]
         ),
-        "{told:?}"
+        "{replies:?}"
     );
     assert_eq!(solo.partition.leads(), None);
 }
@@ -579,19 +581,19 @@ fn a_full_disk_fails_pending_callers_and_work_resumes_when_there_is_space() {
     let request = Request::Partition(Command::StartOrchestration(start));
     solo.partition.step(Event::asked(request, Some(Ticket(9))), solo.now, &mut outputs);
     solo.partition.step(Event::DiskFull(true), solo.now, &mut outputs);
-    let question = Query::Instance { instance: order(), with_values: false };
-    solo.partition.step(Event::Questioned { question, ticket: Ticket(10) }, solo.now, &mut outputs);
-    let told: Vec<_> = outputs.settled.drain(..).map(|(_, settled)| settled).collect();
+    let query = Query::Instance { instance: order(), with_values: false };
+    solo.partition.step(Event::Query { query, ticket: Ticket(10) }, solo.now, &mut outputs);
+    let replies: Vec<_> = outputs.settled.drain(..).map(|(_, settled)| settled).collect();
     assert!(
         matches!(
-            told.as_slice(),
+            replies.as_slice(),
             [Settled::Reply(Err(Unavailable::Unknown)), Settled::Answer(Err(Unavailable::DiskFull))]
         ),
-        "{told:?}"
+        "{replies:?}"
     );
     solo.partition.settle(solo.now, &mut outputs);
     for output in outputs.log {
-        solo.log.append(&output.records).expect("there is room again");
+        solo.log.append(&output.records).expect("space is free again");
         solo.log.sync().expect("a healthy disk");
         solo.feed(Event::Persisted { number: output.number });
     }

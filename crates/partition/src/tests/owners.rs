@@ -30,7 +30,7 @@ fn a_lease_move_invalidates_turns_but_not_activities() {
     assert_eq!(solo.lease(), (2, "east".to_owned()));
     assert_eq!(solo.performed.last(), Some(&Perform::OwnedBy(owner(2, "east"))));
     assert_eq!(solo.ask(turn), Reply::Refused(Refusal::StaleWorkItem));
-    assert_eq!(solo.ask(activity), Reply::Done, "it has run, whoever owns the hub now");
+    assert_eq!(solo.ask(activity), Reply::Done, "it has run, regardless of the current owner");
     assert_eq!(solo.complete_turn(vec![done()]), Reply::Done);
     assert_eq!(solo.status(), Some(StatusName::Completed));
 }
@@ -68,9 +68,9 @@ fn a_pending_reply_survives_a_lease_move() {
     let number = outputs.log.last().expect("records to write").number;
     let mut later = Outputs::default();
     solo.partition.step(Event::Persisted { number }, solo.now, &mut later);
-    let told = later.settled.first().map(|(ticket, settled)| (*ticket, settled));
+    let outcome = later.settled.first().map(|(ticket, settled)| (*ticket, settled));
     assert!(
-        matches!(told, Some((Ticket(9), Settled::Reply(Ok(Outcome::Partition(Reply::Started { .. })))))),
-        "{told:?}"
+        matches!(outcome, Some((Ticket(9), Settled::Reply(Ok(Outcome::Partition(Reply::Started { .. })))))),
+        "{outcome:?}"
     );
 }

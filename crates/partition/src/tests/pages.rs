@@ -78,9 +78,9 @@ fn messages_that_are_committed_together_share_a_page_and_those_behind_a_full_one
     for together in [1..4, 4..6, 6..7, 7..9] {
         let mut durable = Vec::new();
         for id in together {
-            let asked = [solo.answer_to_turn(vec![ping(id, 1)]), raise.clone()];
+            let requests = [solo.answer_to_turn(vec![ping(id, 1)]), raise.clone()];
             durable =
-                solo.round(asked.map(|it| Event::asked(Request::Partition(it), Some(Ticket(1)))).into());
+                solo.round(requests.map(|it| Event::asked(Request::Partition(it), Some(Ticket(1)))).into());
         }
         durable.into_iter().for_each(|event| solo.feed(event));
     }
@@ -111,7 +111,7 @@ fn a_page_rewinds_only_a_few_children() {
 
 #[test]
 fn a_termination_is_reported_as_forced_only_if_the_leader_ended_the_instance() {
-    for (is_ended_in_time, told) in [(false, 1), (true, 0)] {
+    for (is_ended_in_time, expected) in [(false, 1), (true, 0)] {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         solo.start_order();
         solo.complete_turn(vec![charge()]);
@@ -124,9 +124,14 @@ fn a_termination_is_reported_as_forced_only_if_the_leader_ended_the_instance() {
         solo.now = solo.now.plus(solo.partition.tuning.termination_wait + Duration::from_secs(1));
         let before = solo.partition.applied().index;
         solo.feed(Event::Woke);
-        assert_eq!(solo.partition.applied().index == before, is_ended_in_time, "no entry is in vain");
+        assert_eq!(solo.partition.applied().index == before, is_ended_in_time, "no entry is wasted");
         let forced = Perform::TerminationForced("order-1".to_owned());
-        assert_eq!(solo.performed.iter().filter(|it| **it == forced).count(), told, "{:?}", solo.performed);
+        assert_eq!(
+            solo.performed.iter().filter(|it| **it == forced).count(),
+            expected,
+            "{:?}",
+            solo.performed
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! Wire encoding of event feeds and schedules in query results.
 
 use engine::partition::command::Moment;
-use engine::partition::feed::command::{LeaseEvent, LeasePlace};
+use engine::partition::feed::command::{LeaseCursor, LeaseEvent};
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent, Subscription};
 use engine::partition::schedules::ScheduleView;
 use engine::partition::schedules::command::Spec;
@@ -60,7 +60,7 @@ pub(super) struct WireFeedStatus {
     #[prost(message, repeated, tag = "5")]
     subscriptions: Vec<WireSubscription>,
     #[prost(message, optional, tag = "6")]
-    lease: Option<LeasePlace>,
+    lease: Option<LeaseCursor>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -159,7 +159,7 @@ impl From<WireSchedule> for ScheduleView {
 }
 
 impl From<&FeedStatus> for WireFeedStatus {
-    fn from(standing: &FeedStatus) -> Self {
+    fn from(status: &FeedStatus) -> Self {
         let subscription = |of: &Subscription| WireSubscription {
             name: of.name.clone(),
             upto: of.upto,
@@ -167,12 +167,12 @@ impl From<&FeedStatus> for WireFeedStatus {
             letters: of.letters,
         };
         Self {
-            keep: standing.keep,
-            first: standing.first,
-            last: standing.last,
-            lineage: standing.lineage,
-            lease: standing.lease,
-            subscriptions: standing.subscriptions.iter().map(subscription).collect(),
+            keep: status.keep,
+            first: status.first,
+            last: status.last,
+            lineage: status.lineage,
+            lease: status.lease,
+            subscriptions: status.subscriptions.iter().map(subscription).collect(),
         }
     }
 }

@@ -22,7 +22,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 
 pub use self::filter::{filter, read_filter};
 pub use self::outcomes::{outcome, read_outcome};
-pub use self::queries::{question, read_question};
+pub use self::queries::{decode_query, encode_query};
 pub use self::query_results::{answer, read_answer};
 
 /// A peer's message cannot be decoded, because of a later version or a fault.

@@ -46,12 +46,12 @@ enum Kind {
 
 #[derive(Clone, PartialEq, Message)]
 struct WireReply {
-    #[prost(oneof = "Told", tags = "1, 2, 3, 4, 5")]
-    told: Option<Told>,
+    #[prost(oneof = "WireResponse", tags = "1, 2, 3, 4, 5")]
+    reply: Option<WireResponse>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-enum Told {
+enum WireResponse {
     #[prost(message, tag = "1")]
     Done(()),
     #[prost(message, tag = "2")]
@@ -77,12 +77,12 @@ struct Started {
 /// Wire form of an unavailability error.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WireUnavailable {
-    #[prost(oneof = "Why", tags = "1, 2, 3, 4, 5, 6, 7")]
-    why: Option<Why>,
+    #[prost(oneof = "WireReason", tags = "1, 2, 3, 4, 5, 6, 7")]
+    why: Option<WireReason>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-enum Why {
+enum WireReason {
     #[prost(message, tag = "1")]
     NotLeading(()),
     #[prost(message, tag = "2")]
@@ -129,31 +129,31 @@ pub fn read_outcome(bytes: Bytes) -> Read<Result<Outcome, Unavailable>> {
 
 impl From<&Reply> for WireReply {
     fn from(reply: &Reply) -> Self {
-        let told = match reply {
-            Reply::Done => Told::Done(()),
-            Reply::Unchanged => Told::Unchanged(()),
-            Reply::Started { instance, by } => Told::Started(Started {
+        let outcome = match reply {
+            Reply::Done => WireResponse::Done(()),
+            Reply::Unchanged => WireResponse::Unchanged(()),
+            Reply::Started { instance, by } => WireResponse::Started(Started {
                 instance: instance.as_str().to_owned(),
                 term: by.term,
                 index: by.index,
             }),
-            Reply::Purged { count } => Told::Purged(*count),
-            Reply::Refused(refusal) => Told::Refused(refusal.number()),
+            Reply::Purged { count } => WireResponse::Purged(*count),
+            Reply::Refused(refusal) => WireResponse::Refused(refusal.number()),
         };
-        Self { told: Some(told) }
+        Self { reply: Some(outcome) }
     }
 }
 
 impl WireReply {
     fn read(self) -> Read<Reply> {
-        Ok(match self.told.ok_or(Malformed("unknown reply kind"))? {
-            Told::Done(()) => Reply::Done,
-            Told::Unchanged(()) => Reply::Unchanged,
-            Told::Started(Started { instance, term, index }) => {
+        Ok(match self.reply.ok_or(Malformed("unknown reply kind"))? {
+            WireResponse::Done(()) => Reply::Done,
+            WireResponse::Unchanged(()) => Reply::Unchanged,
+            WireResponse::Started(Started { instance, term, index }) => {
                 Reply::Started { instance: instance_id(&instance)?, by: LogId { term, index } }
             }
-            Told::Purged(count) => Reply::Purged { count },
-            Told::Refused(refusal) => Reply::Refused(Refusal::read(refusal)?),
+            WireResponse::Purged(count) => Reply::Purged { count },
+            WireResponse::Refused(refusal) => Reply::Refused(Refusal::read(refusal)?),
         })
     }
 }
@@ -162,15 +162,15 @@ impl From<&Unavailable> for WireUnavailable {
     fn from(why: &Unavailable) -> Self {
         let why = match why {
             // Only the caller's own node reports `NotServing`.
-            Unavailable::NotLeading | Unavailable::NotServing => Why::NotLeading(()),
-            Unavailable::Overloaded => Why::Overloaded(()),
-            Unavailable::Halted(why) => Why::Halted(why.clone()),
-            Unavailable::Frozen => Why::Frozen(()),
-            Unavailable::DiskFull => Why::DiskFull(()),
+            Unavailable::NotLeading | Unavailable::NotServing => WireReason::NotLeading(()),
+            Unavailable::Overloaded => WireReason::Overloaded(()),
+            Unavailable::Halted(why) => WireReason::Halted(why.clone()),
+            Unavailable::Frozen => WireReason::Frozen(()),
+            Unavailable::DiskFull => WireReason::DiskFull(()),
             Unavailable::TooLarge { bytes, bytes_max } | Unavailable::Undeliverable { bytes, bytes_max } => {
-                Why::TooLarge(TooLarge { bytes: number(*bytes), bytes_max: number(*bytes_max) })
+                WireReason::TooLarge(TooLarge { bytes: number(*bytes), bytes_max: number(*bytes_max) })
             }
-            Unavailable::Unknown => Why::Unknown(()),
+            Unavailable::Unknown => WireReason::Unknown(()),
         };
         Self { why: Some(why) }
     }
@@ -180,15 +180,15 @@ impl WireUnavailable {
     pub(super) fn read(self) -> Read<Unavailable> {
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         Ok(match self.why.ok_or(Malformed("unknown reason kind"))? {
-            Why::NotLeading(()) => Unavailable::NotLeading,
-            Why::Overloaded(()) => Unavailable::Overloaded,
-            Why::Halted(why) => Unavailable::Halted(why),
-            Why::Frozen(()) => Unavailable::Frozen,
-            Why::DiskFull(()) => Unavailable::DiskFull,
-            Why::TooLarge(TooLarge { bytes, bytes_max }) => {
+            WireReason::NotLeading(()) => Unavailable::NotLeading,
+            WireReason::Overloaded(()) => Unavailable::Overloaded,
+            WireReason::Halted(why) => Unavailable::Halted(why),
+            WireReason::Frozen(()) => Unavailable::Frozen,
+            WireReason::DiskFull(()) => Unavailable::DiskFull,
+            WireReason::TooLarge(TooLarge { bytes, bytes_max }) => {
                 Unavailable::TooLarge { bytes: size(bytes), bytes_max: size(bytes_max) }
             }
-            Why::Unknown(()) => Unavailable::Unknown,
+            WireReason::Unknown(()) => Unavailable::Unknown,
         })
     }
 }

@@ -214,11 +214,11 @@ struct Entities {
 }
 
 /// Encodes a query.
-pub fn question(question: &Query) -> Bytes {
-    let hub_name = if let Query::Placements { name, .. } = question { name.clone() } else { None };
-    let lease_of = if let Query::Lease { hub } = question { Some(hub.0) } else { None };
-    let bytes_max = question.bytes_max().map(number);
-    WireQuery { kind: Some(wire(question)), hub_name, lease_of, bytes_max }.encode_to_vec().into()
+pub fn encode_query(query: &Query) -> Bytes {
+    let hub_name = if let Query::Placements { name, .. } = query { name.clone() } else { None };
+    let lease_of = if let Query::Lease { hub } = query { Some(hub.0) } else { None };
+    let bytes_max = query.bytes_max().map(number);
+    WireQuery { kind: Some(wire(query)), hub_name, lease_of, bytes_max }.encode_to_vec().into()
 }
 
 #[expect(clippy::too_many_lines, reason = "one arm per query")]
@@ -288,7 +288,7 @@ fn wire(question: &Query) -> Kind {
         Query::Leases | Query::Lease { .. } => Kind::Leases(()),
         Query::LeaseChanges { hub } => Kind::LeaseChanges(hub.0),
         Query::Members => Kind::Members(()),
-        Query::Fitness(asked) => Kind::Fitness(asked.clone()),
+        Query::Fitness(query) => Kind::Fitness(query.clone()),
         Query::Collections(read) => Kind::Collections(read.clone()),
         Query::Singleton { name } => Kind::Singleton(one(name, false)),
         Query::Credentials => Kind::Credentials(()),
@@ -310,8 +310,8 @@ fn wire(question: &Query) -> Kind {
     }
 }
 
-/// Decodes the output of [`question`].
-pub fn read_question(bytes: Bytes) -> Read<Query> {
+/// Decodes the output of [`encode_query`].
+pub fn decode_query(bytes: Bytes) -> Read<Query> {
     let wire = WireQuery::decode(bytes).map_err(|_| Malformed("malformed query"))?;
     match wire.bytes_max.and_then(|bytes_max| usize::try_from(bytes_max).ok()) {
         Some(bytes_max) => Ok(Query::Within(bytes_max, Box::new(asked(wire)?))),
@@ -324,7 +324,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Instance(One { name, whole }) => {
             Query::Instance { instance: instance_id(&name)?, with_values: whole }
         }
-        Kind::Instances(asked) => instances(asked)?,
+        Kind::Instances(query) => instances(query)?,
         Kind::Search(WireSearch { page, search }) => Query::Search {
             search: Box::new(search),
             after: page.after.as_deref().map(instance_id).transpose()?,
@@ -336,9 +336,9 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Children(Children { page, after }) => {
             Query::Children { instance: instance_id(&page.of)?, after, limit: page.limit()? }
         }
-        Kind::Finished(asked) => finished(&asked)?,
+        Kind::Finished(query) => finished(&query)?,
         Kind::Entity(One { name, whole }) => Query::Entity { entity: entity_id(&name)?, with_state: whole },
-        Kind::Entities(asked) => entities(asked)?,
+        Kind::Entities(query) => entities(query)?,
         Kind::Locks(page) => {
             Query::Locks { after: page.after.as_deref().map(entity_id).transpose()?, limit: page.limit()? }
         }
@@ -360,7 +360,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Leases(()) => wire.lease_of.map_or(Query::Leases, |hub| Query::Lease { hub: HubId(hub) }),
         Kind::LeaseChanges(hub) => Query::LeaseChanges { hub: HubId(hub) },
         Kind::Members(()) => Query::Members,
-        Kind::Fitness(asked) => Query::Fitness(asked),
+        Kind::Fitness(query) => Query::Fitness(query),
         Kind::Collections(read) => Query::Collections(read),
         Kind::Singleton(One { name, .. }) => Query::Singleton { name },
         Kind::Credentials(()) => Query::Credentials,
@@ -387,41 +387,41 @@ impl Page {
     }
 }
 
-fn instances(asked: Instances) -> Read<Query> {
+fn instances(query: Instances) -> Read<Query> {
     let status = |number: &i32| StatusName::from_wire(*number);
-    let statuses: Option<Vec<StatusName>> = asked.statuses.iter().map(status).collect();
+    let statuses: Option<Vec<StatusName>> = query.statuses.iter().map(status).collect();
     Ok(Query::Instances {
-        limit: asked.page.limit()?,
-        after: asked.page.after.as_deref().map(instance_id).transpose()?,
+        limit: query.page.limit()?,
+        after: query.page.after.as_deref().map(instance_id).transpose()?,
         filter: InstancesFilter {
             statuses: statuses.ok_or(Malformed("unknown instance status"))?,
-            created_from: time(asked.created_from),
-            created_to: time(asked.created_to),
-            prefix: asked.page.of,
+            created_from: time(query.created_from),
+            created_to: time(query.created_to),
+            prefix: query.page.of,
         },
     })
 }
 
-fn finished(asked: &Finished) -> Read<Query> {
-    let after = match (time(asked.after_at), asked.page.after.as_deref()) {
+fn finished(query: &Finished) -> Read<Query> {
+    let after = match (time(query.after_at), query.page.after.as_deref()) {
         (Some(at), Some(instance)) => Some((at, instance_id(instance)?)),
         (None, None) => None,
         (Some(_), None) | (None, Some(_)) => {
             return Err(Malformed("incomplete cursor for a time-ordered list"));
         }
     };
-    Ok(Query::Finished { span: asked.from.into()..asked.to.into(), after, limit: asked.page.limit()? })
+    Ok(Query::Finished { span: query.from.into()..query.to.into(), after, limit: query.page.limit()? })
 }
 
-fn entities(asked: Entities) -> Read<Query> {
+fn entities(query: Entities) -> Read<Query> {
     Ok(Query::Entities {
-        limit: asked.page.limit()?,
-        after: asked.page.after.as_deref().map(entity_id).transpose()?,
+        limit: query.page.limit()?,
+        after: query.page.after.as_deref().map(entity_id).transpose()?,
         filter: EntitiesFilter {
-            prefix: asked.page.of,
-            modified_from: time(asked.modified_from),
-            modified_to: time(asked.modified_to),
-            kind: EntitiesKind::read(asked.kind)?,
+            prefix: query.page.of,
+            modified_from: time(query.modified_from),
+            modified_to: time(query.modified_to),
+            kind: EntitiesKind::read(query.kind)?,
         },
     })
 }

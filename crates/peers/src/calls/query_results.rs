@@ -40,7 +40,7 @@ struct WireQueryResult {
     lags: BTreeMap<u64, u64>,
     /// With `Members`: the unresponsive members. Older nodes omit it.
     #[prost(uint64, repeated, tag = "61")]
-    unheard: Vec<u64>,
+    unresponsive: Vec<u64>,
     /// With `Members`: the leader's last committed entry and its timeline. Older nodes omit them.
     #[prost(uint64, tag = "62")]
     index: u64,
@@ -198,7 +198,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Counts(counts)) => Kind::Counts(counts.into()),
         Ok(QueryResult::Schedule(view)) => Kind::Schedule(found(view.as_deref())),
         Ok(QueryResult::Schedules(page)) => Kind::Schedules(list(page)),
-        Ok(QueryResult::Feed(standing)) => Kind::Feed(standing.into()),
+        Ok(QueryResult::Feed(feed_status)) => Kind::Feed(feed_status.into()),
         Ok(QueryResult::FeedEvents(page)) => Kind::FeedEvents(list(page)),
         Ok(QueryResult::FeedLetters(page)) => Kind::FeedLetters(list(page)),
         Ok(QueryResult::Meta(meta)) => Kind::Meta(meta.into()),
@@ -209,7 +209,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Placements(placements)) => Kind::Placements(list(placements)),
         Ok(QueryResult::Leases(leases)) => Kind::Leases(List { items: leases.clone() }),
         Ok(QueryResult::LeaseChanges(changes)) => Kind::LeaseChanges(List { items: changes.clone() }),
-        Ok(QueryResult::Fitness(fitness)) => Kind::Fitness(fitness.clone()),
+        Ok(QueryResult::Fitness(coverage)) => Kind::Fitness(coverage.clone()),
         Ok(QueryResult::Collections(result)) => Kind::Collections(result.clone()),
         Ok(QueryResult::Singleton(held)) => Kind::Singleton(Found { found: held.clone() }),
         Ok(QueryResult::Members((members, _))) => Kind::Members(members.encode()),
@@ -228,14 +228,19 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Approvals(approvals)) => Kind::Approvals(List { items: approvals.clone() }),
         Ok(QueryResult::AuditEvents(page)) => Kind::AuditEvents(page.into()),
     };
-    let ReplicationProgress { lags, unheard, position: storage::Applied { index, term, meta } } =
-        if let Ok(QueryResult::Members((_, following))) = answer {
-            following.clone()
-        } else {
-            ReplicationProgress::default()
-        };
-    let unheard = unheard.into_iter().collect();
-    WireQueryResult { kind: Some(kind), lags, unheard, index, term, meta }.encode_to_vec().into()
+    let ReplicationProgress {
+        lags,
+        unresponsive: unreachable,
+        position: storage::Applied { index, term, meta },
+    } = if let Ok(QueryResult::Members((_, following))) = answer {
+        following.clone()
+    } else {
+        ReplicationProgress::default()
+    };
+    let unreachable = unreachable.into_iter().collect();
+    WireQueryResult { kind: Some(kind), lags, unresponsive: unreachable, index, term, meta }
+        .encode_to_vec()
+        .into()
 }
 
 /// Decodes the output of [`answer`].
@@ -261,7 +266,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Schedules(page) => {
             QueryResult::Schedules(page.items.into_iter().map(ScheduleView::from).collect())
         }
-        Kind::Feed(standing) => QueryResult::Feed(FeedStatus::from(standing)),
+        Kind::Feed(feed_status) => QueryResult::Feed(FeedStatus::from(feed_status)),
         Kind::FeedEvents(page) => QueryResult::FeedEvents(all(page.items, WireLifecycle::read)?),
         Kind::FeedLetters(page) => QueryResult::FeedLetters(all(page.items, WireDeadLetter::read)?),
         Kind::Meta(meta) => QueryResult::Meta(Meta::from(meta)),
@@ -275,7 +280,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         }
         Kind::Leases(leases) => QueryResult::Leases(leases.items),
         Kind::LeaseChanges(changes) => QueryResult::LeaseChanges(changes.items),
-        Kind::Fitness(fitness) => QueryResult::Fitness(fitness),
+        Kind::Fitness(coverage) => QueryResult::Fitness(coverage),
         Kind::Collections(result) => QueryResult::Collections(result),
         Kind::Singleton(held) => QueryResult::Singleton(held.found),
         Kind::Credentials(of) => QueryResult::Credentials(all(of.items, WireCredential::read)?),
@@ -297,7 +302,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
             let position = storage::Applied { index: wire.index, term: wire.term, meta: wire.meta };
             let following = ReplicationProgress {
                 lags: wire.lags,
-                unheard: wire.unheard.into_iter().collect(),
+                unresponsive: wire.unresponsive.into_iter().collect(),
                 position,
             };
             QueryResult::Members((members.ok_or(Malformed("invalid membership"))?, following))

@@ -17,7 +17,7 @@ use engine::partition::StatusName;
 use engine::partition::collections::{ItemScan, ReadResult, Selection};
 use engine::partition::command::{Command, Parent, Purge, RaiseEvent, Section};
 use engine::partition::effect::{Refusal, Reply};
-use engine::partition::feed::command::{LeaseEvent, LeasePlace};
+use engine::partition::feed::command::{LeaseCursor, LeaseEvent};
 use engine::partition::feed::{DeadLetter, FeedStatus, Lifecycle, LifecycleEvent, Subscription};
 use engine::partition::maintenance::{Cursors, ParkedId, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
@@ -204,7 +204,7 @@ fn child() -> Child {
     child
 }
 
-fn questions() -> Vec<Query> {
+fn sample_queries() -> Vec<Query> {
     let filter = InstancesFilter {
         statuses: StatusName::ALL.to_vec(),
         created_from: Some(at(1)),
@@ -242,7 +242,7 @@ fn questions() -> Vec<Query> {
         Query::Lease { hub: HubId(3) },
         Query::LeaseChanges { hub: HubId(3) },
         Query::Members,
-        Query::Fitness(fitness()),
+        Query::Fitness(worker_coverage()),
         Query::Collections(Box::new(Selection::Items(ItemScan { limit: 3, ..Default::default() }).into())),
         Query::Singleton { name: "cron".to_owned() },
         Query::Credentials,
@@ -264,7 +264,7 @@ fn questions() -> Vec<Query> {
     ]
 }
 
-fn fitness() -> WorkerCoverage {
+fn worker_coverage() -> WorkerCoverage {
     let needed = Needed { kind: 1, name: "mail".to_owned(), version: "2".to_owned() };
     WorkerCoverage {
         site: "west".to_owned(),
@@ -308,14 +308,14 @@ fn standing() -> FeedStatus {
         first: 2,
         last: 3,
         lineage: 4,
-        lease: Some(LeasePlace { epoch: 2, stands: 1 }),
+        lease: Some(LeaseCursor { epoch: 2, stands: 1 }),
         subscriptions: vec![Subscription { name: "m".to_owned(), upto: 1, missed: 2, letters: 3 }],
     }
 }
 
 fn members() -> QueryResult {
     let position = storage::Applied { index: 40, term: 2, meta: "timeline".into() };
-    let following = ReplicationProgress { lags: [(3, 17)].into(), unheard: [3].into(), position };
+    let following = ReplicationProgress { lags: [(3, 17)].into(), unresponsive: [3].into(), position };
     QueryResult::Members((replication::Membership::of_voters([replication::ReplicaId(3)]), following))
 }
 
@@ -385,7 +385,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Placements(vec![placement()]),
         QueryResult::Leases(vec![lease()]),
         QueryResult::LeaseChanges(vec![lease_change()]),
-        QueryResult::Fitness(fitness()),
+        QueryResult::Fitness(worker_coverage()),
         QueryResult::Collections(Box::new(ReadResult { next: Some("k".to_owned()), ..Default::default() })),
         QueryResult::Singleton(Some(Singleton { number: 3, ..Singleton::default() })),
         members(),
@@ -443,10 +443,10 @@ fn outcomes() -> Vec<Result<Outcome, Unavailable>> {
 }
 
 /// Numbers the variants, to detect one without a sample. A new variant fails to compile here.
-fn variant_of_question(question: &Query) -> usize {
-    match question {
+fn variant_of_query(query: &Query) -> usize {
+    match query {
         Query::Here(_) => unreachable!("no node asks another for it"),
-        Query::Within(_, question) => variant_of_question(question),
+        Query::Within(_, query) => variant_of_query(query),
         Query::Instance { .. } => 0,
         Query::Instances { .. } => 1,
         Query::History { .. } => 2,
@@ -491,7 +491,7 @@ fn variant_of_question(question: &Query) -> usize {
     }
 }
 
-/// See [`variant_of_question`].
+/// See [`variant_of_query`].
 fn variant_of_answer(answer: &QueryResult) -> usize {
     match answer {
         QueryResult::Here(..) => unreachable!("no node asks another for it"),
@@ -545,9 +545,9 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_query_round_trips() {
-    assert_no_gap(questions().iter().map(variant_of_question), 41);
-    for asked in questions() {
-        assert_eq!(read_question(question(&asked)), Ok(asked));
+    assert_no_gap(sample_queries().iter().map(variant_of_query), 41);
+    for original in sample_queries() {
+        assert_eq!(decode_query(encode_query(&original)), Ok(original));
     }
 }
 
@@ -585,8 +585,8 @@ fn commands_round_trip() {
         Request::Partition(Command::Purge(Purge::default())),
         Request::Catalog(engine::catalog::Command::RemoveHub(remove)),
     ];
-    for asked in requests {
-        assert_eq!(read_request(request(&asked)), Ok(asked));
+    for original in requests {
+        assert_eq!(read_request(request(&original)), Ok(original));
     }
 }
 
@@ -600,8 +600,8 @@ fn filters_round_trip() {
         activities: names("b", &[]),
         batches: BTreeMap::new(),
     };
-    for said in [Filter::Everything, named] {
-        assert_eq!(read_filter(filter(&said)), Ok(said));
+    for original in [Filter::Everything, named] {
+        assert_eq!(read_filter(filter(&original)), Ok(original));
     }
     let many = (0..20_001).map(|name| (format!("n{name}"), Default::default())).collect();
     let many = Filter::Named { turns: many, activities: BTreeMap::new(), batches: BTreeMap::new() };
@@ -613,14 +613,14 @@ fn decoding_corrupted_input_never_panics() {
     let refused = |bytes: &'static [u8]| {
         let bytes = Bytes::from_static(bytes);
         read_request(bytes.clone()).is_err()
-            && read_question(bytes.clone()).is_err()
+            && decode_query(bytes.clone()).is_err()
             && read_answer(bytes.clone()).is_err()
             && read_outcome(bytes).is_err()
     };
     assert!(refused(b"") && refused(b"\xff\xff\xff\xff\xff\xff") && refused(b"\x82\x01\x7f"));
     let page = Query::DueSchedules { after: None, limit: 65_537 };
-    assert!(read_question(question(&page)).is_err(), "nobody asks for that many");
-    let mut texts: Vec<Bytes> = questions().iter().map(question).collect();
+    assert!(decode_query(encode_query(&page)).is_err(), "the count exceeds any valid request");
+    let mut texts: Vec<Bytes> = sample_queries().iter().map(encode_query).collect();
     texts.extend(answers().into_iter().map(|given| answer(&Ok(given))));
     texts.extend(outcomes().iter().map(outcome));
     for text in texts {
@@ -630,7 +630,7 @@ fn decoding_corrupted_input_never_panics() {
                 twisted[index] ^= twist;
                 let twisted = Bytes::from(twisted);
                 drop(read_request(twisted.clone()));
-                drop(read_question(twisted.clone()));
+                drop(decode_query(twisted.clone()));
                 drop(read_filter(twisted.clone()));
                 drop(read_outcome(twisted.clone()));
                 drop(read_answer(twisted));

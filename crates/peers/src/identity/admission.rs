@@ -23,7 +23,7 @@ use super::{bootstrap, is_for, tokens};
 use crate::Refusal;
 use crate::net::handshake::HandshakeError;
 use crate::net::tls;
-use crate::net::wire::{GREETING_BYTES_MAX, Incoming, PROTOCOL, PROTOCOL_OLDEST, say};
+use crate::net::wire::{HANDSHAKE_BYTES_MAX, Incoming, PROTOCOL, PROTOCOL_OLDEST, write_message};
 
 /// Timeout for registration in the catalog, which may briefly have no leader.
 const ADMITTED_WITHIN: Duration = Duration::from_secs(20);
@@ -57,7 +57,7 @@ pub(super) struct Request {
     /// For a renewal, the node's current DER certificate. All other fields except the key are then empty.
     #[prost(bytes = "vec", tag = "11")]
     pub certificate: Vec<u8>,
-    /// See [`Asks::rejoin`].
+    /// See [`AdmissionRequest::rejoin`].
     #[prost(bool, tag = "125")]
     pub rejoin: bool,
 }
@@ -115,7 +115,7 @@ impl JoinCredential {
 /// An authenticated request to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
-pub struct Asks {
+pub struct AdmissionRequest {
     /// The latest edition that the node supports.
     pub edition: u32,
     /// Its requested name.
@@ -138,13 +138,13 @@ pub struct Asks {
     pub credential: JoinCredential,
 }
 
-/// The result of [`Admits`].
+/// The result of [`NodeAdmitter`].
 pub type Admitted<'a> = Pin<Box<dyn Future<Output = Result<NodeId, Refusal>> + Send + 'a>>;
 
 /// Assigns node ids.
-pub trait Admits: Send + Sync + fmt::Debug {
+pub trait NodeAdmitter: Send + Sync + fmt::Debug {
     /// Returns a joining node's id. Idempotent for the same `join`.
-    fn admit(&self, asks: Asks) -> Admitted<'_>;
+    fn admit(&self, request: AdmissionRequest) -> Admitted<'_>;
 }
 
 /// Serves join and certificate renewal requests.
@@ -153,7 +153,7 @@ pub struct Joins {
     files: Files,
     pub(super) kept: NodeRecord,
     pub(super) secret: Option<SecretFile>,
-    admits: Arc<dyn Admits>,
+    admits: Arc<dyn NodeAdmitter>,
     clock: Arc<dyn Clock>,
     /// Held while a token is verified and bound.
     binding: tokio::sync::Mutex<()>,
@@ -164,7 +164,7 @@ impl Joins {
     pub fn new(
         files: Files,
         kept: NodeRecord,
-        admits: Arc<dyn Admits>,
+        admits: Arc<dyn NodeAdmitter>,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, Refusal> {
         files.authority(&kept)?;
@@ -185,15 +185,15 @@ impl Joins {
     }
 
     /// Serves one request; `None` if it was a renewal. `nodes` holds the addresses of the other nodes.
-    pub(crate) async fn hear<S: AsyncRead + AsyncWrite + Unpin>(
+    pub(crate) async fn serve_request<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         mut stream: S,
         nodes: BTreeMap<NodeId, String>,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<Option<NodeId>, HandshakeError> {
-        let mut incoming = Incoming::new(GREETING_BYTES_MAX);
-        let request = timeout(patience, incoming.hear::<Request>(&mut stream)).await;
-        let request = request.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
+        let mut incoming = Incoming::new(HANDSHAKE_BYTES_MAX);
+        let request = timeout(wait_max, incoming.read_message::<Request>(&mut stream)).await;
+        let request = request.map_err(|_| HandshakeError::Late)?.map_err(tls::classify_error)?;
         let is_node = !request.certificate.is_empty();
         let admitted = if is_node {
             self.renew(&request, &nodes)
@@ -205,10 +205,10 @@ impl Joins {
             Err(refusal) => Answer::refused(refusal),
         };
         let answering = async {
-            say(&mut stream, &answer).await?;
+            write_message(&mut stream, &answer).await?;
             stream.shutdown().await
         };
-        timeout(patience, answering).await.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
+        timeout(wait_max, answering).await.map_err(|_| HandshakeError::Late)?.map_err(tls::classify_error)?;
         admitted.map(|(node, _)| Some(node).filter(|_| !is_node)).map_err(HandshakeError::Refused)
     }
 
@@ -295,7 +295,7 @@ impl Joins {
             .update(&public_key)
             .finalize()
             .as_bytes();
-        let asks = Asks {
+        let join_request = AdmissionRequest {
             edition,
             name,
             address,
@@ -308,7 +308,7 @@ impl Joins {
             credential,
         };
         let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog request timed out; try again");
-        let node = timeout(ADMITTED_WITHIN, self.admits.admit(asks)).await.map_err(late)??;
+        let node = timeout(ADMITTED_WITHIN, self.admits.admit(join_request)).await.map_err(late)??;
         let certificate = authority.sign(node, &public_key, self.clock.wall());
         let certificate =
             certificate.map_err(|error| Refusal::new(&codes::JOIN_REFUSED, error.to_string()))?;

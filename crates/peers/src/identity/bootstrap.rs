@@ -70,15 +70,15 @@ pub fn found(
         nodes: BTreeMap::new(),
         gone: BTreeSet::new(),
     };
-    let proof = |authority: &CertificateAuthority| -> Result<NodeCredentials, Unusable> {
+    let credentials = |authority: &CertificateAuthority| -> Result<NodeCredentials, Unusable> {
         let key = new_key()?;
         let certificate = authority.sign(FIRST, &key.public, now)?;
         Ok(NodeCredentials { ca: authority.certificate_pem().to_owned(), certificate, key: key.pem })
     };
     let unusable = |error: Unusable| Refusal::new(&codes::IDENTITY_UNUSABLE, error.to_string());
     let authority = CertificateAuthority::found(cluster, now).map_err(unusable)?;
-    let proof = proof(&authority).map_err(unusable)?;
-    files.keep_authority(&authority)?;
-    files.keep(&kept, &proof)?;
+    let credentials = credentials(&authority).map_err(unusable)?;
+    files.persist_ca_key(&authority)?;
+    files.keep(&kept, &credentials)?;
     Ok(kept)
 }

@@ -119,9 +119,9 @@ impl CertificateAuthority {
     /// Issues a PEM certificate and key for the client listeners. It cannot impersonate a peer: it has no
     /// node name and is not valid for client authentication.
     pub fn sign_for_clients(&self, names: &[String], now: Duration) -> Result<(String, NewKey), Unusable> {
-        let is_a_nodes =
+        let is_node_name =
             |name: &&String| name.trim_end_matches('.').to_ascii_lowercase().ends_with(".outlast");
-        if let Some(name) = names.iter().find(is_a_nodes) {
+        if let Some(name) = names.iter().find(is_node_name) {
             let why = format!("{name:?} is reserved for node identities");
             return Err(Unusable::Text { what: "the names", why });
         }

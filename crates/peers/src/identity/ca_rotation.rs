@@ -31,34 +31,34 @@ pub fn make(files: &Files, now: Duration) -> Result<String, Refusal> {
 
 /// [`make`] without a data directory.
 pub fn make_for(cluster: super::ClusterId, now: Duration) -> Result<String, Refusal> {
-    let authority = CertificateAuthority::found(cluster, now).map_err(|why| no_good(&why))?;
+    let authority = CertificateAuthority::found(cluster, now).map_err(|why| invalid(&why))?;
     Ok(format!("{}{}", authority.certificate_pem(), authority.key_pem()))
 }
 
 /// Makes a stopped node trust only the CA from [`make`], and invalidates its join tokens. A CA of another
 /// cluster is rejected before any change. Safe to repeat after a crash.
-pub fn take(files: &Files, made: &str, key: Key, now: Duration) -> Result<NodeRecord, Refusal> {
+pub fn take(files: &Files, created: &str, key: Key, now: Duration) -> Result<NodeRecord, Refusal> {
     let kept = files.of_a_node()?;
-    let (ca, ca_key) = made.split_at(made.find(KEY_BEGINS).unwrap_or(made.len()));
+    let (ca, ca_key) = created.split_at(created.find(KEY_BEGINS).unwrap_or(created.len()));
     let authority =
-        CertificateAuthority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| no_good(&why))?;
-    let own = new_key().map_err(|why| no_good(&why))?;
-    let signed = authority.sign(kept.node, &own.public, now).map_err(|why| no_good(&why))?;
+        CertificateAuthority::load(kept.cluster, ca.to_owned(), ca_key).map_err(|why| invalid(&why))?;
+    let own = new_key().map_err(|why| invalid(&why))?;
+    let signed = authority.sign(kept.node, &own.public, now).map_err(|why| invalid(&why))?;
     // The issuer name contains this cluster's id, so another cluster's CA fails verification.
     if !certificate("the new certificate", &signed).is_ok_and(|it| authority.has_signed(&it, &own.public)) {
         let why = format!("it was not issued for cluster {}", kept.cluster);
-        return Err(no_good(&Unusable::Text { what: "the CA", why }));
+        return Err(invalid(&Unusable::Text { what: "the CA", why }));
     }
     tokens::end_all(files)?;
     files.forget_authority()?;
     files.keep(&kept, &NodeCredentials { ca: ca.to_owned(), certificate: signed, key: own.pem })?;
     if key == Key::Kept {
-        files.keep_authority(&authority)?;
+        files.persist_ca_key(&authority)?;
     }
     Ok(kept)
 }
 
-fn no_good(why: &Unusable) -> Refusal {
+fn invalid(why: &Unusable) -> Refusal {
     Refusal::new(&codes::PARAMETER_INVALID, why.to_string())
 }
 
@@ -86,18 +86,18 @@ mod tests {
         for ios in 0.. {
             let (disk, files, kept) = founded(ios);
             let token = tokens::make(&files, Duration::from_secs(60), NOW, &SimEntropy::new(1)).unwrap();
-            let (made, stolen) = (make(&files, NOW).unwrap(), files.own_key().unwrap());
+            let (created, stolen) = (make(&files, NOW).unwrap(), files.own_key().unwrap());
             disk.crash_at_io(disk.counters().ios + ios);
-            let is_done = take(&files, &made, Key::Forgotten, NOW).is_ok();
+            let is_done = take(&files, &created, Key::Forgotten, NOW).is_ok();
             disk.crash_at_io(u64::MAX);
             disk.restart(Restart::PowerCut);
             if !is_done {
-                take(&files, &made, Key::Forgotten, NOW).unwrap();
+                take(&files, &created, Key::Forgotten, NOW).unwrap();
                 disk.restart(Restart::PowerCut);
             }
             let (identity, own) = (files.identity(&kept).unwrap(), files.own_key().unwrap());
             assert_ne!(own.public, stolen.public);
-            assert_eq!(identity.ca, certificate("the new one", &made).unwrap());
+            assert_eq!(identity.ca, certificate("the new one", &created).unwrap());
             assert!(is_signed(&identity.shown.now(), &identity.ca, &own.public));
             assert!(files.authority(&kept).unwrap().is_none());
             tokens::use_up(&files, &token.secret, &own.public, None, NOW).unwrap_err();
@@ -110,9 +110,9 @@ mod tests {
     #[test]
     fn repeating_the_rotation_removes_a_key_that_was_kept_by_mistake() {
         let (_, files, kept) = founded(1);
-        let made = make(&files, NOW).unwrap();
+        let created = make(&files, NOW).unwrap();
         for key in [Key::Kept, Key::Forgotten] {
-            take(&files, &made, key, NOW).unwrap();
+            take(&files, &created, key, NOW).unwrap();
             assert_eq!(files.authority(&kept).unwrap().is_some(), key == Key::Kept);
         }
     }

@@ -103,17 +103,20 @@ impl Files {
             // Starting standalone would recreate data held elsewhere, and a new cluster would overwrite the
             // CA key.
             let has_run = self.ran_before()? || self.of_log().read_file(OWNER)?.is_some();
-            let gone = || self.spoilt(IDENTITY, "the file is missing, but the node has run in a cluster");
+            let gone =
+                || self.corrupt_file(IDENTITY, "the file is missing, but the node has run in a cluster");
             return if has_run { Err(gone()) } else { Ok(None) };
         };
         let written: Written =
-            serde_json::from_str(&text).map_err(|error| self.spoilt(IDENTITY, &error.to_string()))?;
+            serde_json::from_str(&text).map_err(|error| self.corrupt_file(IDENTITY, &error.to_string()))?;
         if written.schema != SCHEMA {
-            return Err(self.spoilt(IDENTITY, &format!("it has schema {}, not {SCHEMA}", written.schema)));
+            return Err(
+                self.corrupt_file(IDENTITY, &format!("it has schema {}, not {SCHEMA}", written.schema))
+            );
         }
         let cluster = ClusterId::parse(&written.cluster);
         Ok(Some(NodeRecord {
-            cluster: cluster.ok_or_else(|| self.spoilt(IDENTITY, "its cluster id is invalid"))?,
+            cluster: cluster.ok_or_else(|| self.corrupt_file(IDENTITY, "its cluster id is invalid"))?,
             node: NodeId(written.node),
             name: written.name,
             address: written.address,
@@ -159,12 +162,12 @@ impl Files {
     }
 
     fn read_identity(&self, kept: &NodeRecord) -> Result<Identity, Refusal> {
-        let proof = NodeCredentials {
+        let credentials = NodeCredentials {
             ca: self.read_needed(CA)?,
             certificate: self.read_needed(NODE)?,
             key: self.read_needed(NODE_KEY)?,
         };
-        let identity = Identity::new(kept.cluster, kept.node, kept.name.clone(), &proof);
+        let identity = Identity::new(kept.cluster, kept.node, kept.name.clone(), &credentials);
         identity.map_err(|error| self.unusable(&error))
     }
 
@@ -182,7 +185,7 @@ impl Files {
     }
 
     /// Persists the CA key. Call it before persisting the identity that depends on it.
-    pub(super) fn keep_authority(&self, authority: &CertificateAuthority) -> Result<(), Refusal> {
+    pub(super) fn persist_ca_key(&self, authority: &CertificateAuthority) -> Result<(), Refusal> {
         self.write_file(CA_KEY, &authority.key_pem(), Readers::OwnerAlone)
     }
 
@@ -192,21 +195,21 @@ impl Files {
     }
 
     /// Persists an identity, as the last step of becoming a cluster member.
-    pub(super) fn keep(&self, kept: &NodeRecord, proof: &NodeCredentials) -> Result<(), Refusal> {
+    pub(super) fn keep(&self, kept: &NodeRecord, credentials: &NodeCredentials) -> Result<(), Refusal> {
         // Remove a CA key left by an interrupted cluster creation.
         if let Some(key) = self.read_file(CA_KEY)?
-            && CertificateAuthority::load(kept.cluster, proof.ca.clone(), &key).is_err()
+            && CertificateAuthority::load(kept.cluster, credentials.ca.clone(), &key).is_err()
         {
             self.forget_authority()?;
         }
-        self.write_file(NODE_KEY, &proof.key, Readers::OwnerAlone)?;
-        self.write_file(CA, &proof.ca, Readers::All)?;
-        self.write_file(NODE, &proof.certificate, Readers::All)?;
+        self.write_file(NODE_KEY, &credentials.key, Readers::OwnerAlone)?;
+        self.write_file(CA, &credentials.ca, Readers::All)?;
+        self.write_file(NODE, &credentials.certificate, Readers::All)?;
         self.remember(kept)
     }
 
     /// Persists a new certificate for the node's existing key.
-    pub(super) fn keep_certificate(&self, certificate: &str) -> Result<(), Refusal> {
+    pub(super) fn persist_certificate(&self, certificate: &str) -> Result<(), Refusal> {
         self.write_file(NODE, certificate, Readers::All)
     }
 
@@ -222,7 +225,7 @@ impl Files {
             gone: kept.gone.iter().map(|node| node.0).collect(),
         };
         let text = serde_json::to_string_pretty(&written)
-            .map_err(|error| self.spoilt(IDENTITY, &error.to_string()))?;
+            .map_err(|error| self.corrupt_file(IDENTITY, &error.to_string()))?;
         self.write_file(IDENTITY, &(text + "\n"), Readers::All)
     }
 
@@ -245,7 +248,7 @@ impl Files {
             return Err(Refusal::new(&codes::CLUSTER_RECOVERY_UNFINISHED, text));
         }
         let is_ours = match (self.of_log().read_file(OWNER)?, self.read_file(HAS_RUN)?) {
-            (Some(said), _) => said == owner(kept) && self.has_data()?,
+            (Some(recorded), _) => recorded == owner(kept) && self.has_data()?,
             // An empty marker is from a version whose WAL recorded no owner.
             (None, Some(ran)) => ran.is_empty() && self.has_data()?,
             (None, None) => true,
@@ -332,15 +335,15 @@ impl Files {
         };
         let length = file.len().map_err(failed)?;
         if length > FILE_BYTES_MAX {
-            return Err(self.spoilt(name, &format!("the file is too large ({length} bytes)")));
+            return Err(self.corrupt_file(name, &format!("the file is too large ({length} bytes)")));
         }
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
         file.read_at(&mut bytes, 0).map_err(failed)?;
-        String::from_utf8(bytes).map(Some).map_err(|_| self.spoilt(name, "the file is not valid UTF-8"))
+        String::from_utf8(bytes).map(Some).map_err(|_| self.corrupt_file(name, "the file is not valid UTF-8"))
     }
 
     fn read_needed(&self, name: &str) -> Result<String, Refusal> {
-        self.read_file(name)?.ok_or_else(|| self.spoilt(name, "the file is missing"))
+        self.read_file(name)?.ok_or_else(|| self.corrupt_file(name, "the file is missing"))
     }
 
     /// Replaces a file atomically and durably.
@@ -375,7 +378,7 @@ impl Files {
         Refusal::new(&codes::DATA_DIR_UNUSABLE, format!("{what} {}: {error}", path.display()))
     }
 
-    fn spoilt(&self, name: &str, why: &str) -> Refusal {
+    fn corrupt_file(&self, name: &str, why: &str) -> Refusal {
         Refusal::new(&codes::IDENTITY_UNUSABLE, format!("{}: {why}", self.dir.join(name).display()))
     }
 

@@ -20,7 +20,7 @@ use super::tokens::JoinToken;
 use super::{ClusterId, Fingerprint, Identity, NodeCredentials, bootstrap, is_for};
 use crate::Refusal;
 use crate::net::handshake::HandshakeError;
-use crate::net::wire::{Incoming, PROTOCOL, PROTOCOL_OLDEST, say};
+use crate::net::wire::{Incoming, PROTOCOL, PROTOCOL_OLDEST, write_message};
 use crate::net::{Connector, tls};
 
 /// How long connecting may take.
@@ -33,7 +33,7 @@ pub(super) const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// The properties that a joining node declares.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
-pub struct Wanted {
+pub struct JoinProperties {
     /// Its name, unique in the cluster. If empty, one is derived from its key.
     pub name: String,
     /// Its advertised address, `HOST:PORT`.
@@ -55,7 +55,7 @@ pub struct Wanted {
 pub async fn join(
     files: &Files,
     token: &JoinToken,
-    mut wanted: Wanted,
+    mut wanted: JoinProperties,
     way: &Connector,
     clock: Arc<dyn Clock>,
 ) -> Result<NodeRecord, Refusal> {
@@ -85,18 +85,18 @@ pub async fn join(
     bootstrap::check(&wanted.name, &wanted.address)?;
     check_reached(token, &wanted.address)?;
     let request = request(&token.secret, &wanted, &key);
-    let whom = (token.fingerprint, Some(token.maker));
-    let asking = timeout(ANSWERED_WITHIN, ask(&token.address, whom, &request, way, clock));
-    let answer = asking.await.unwrap_or(Err(HandshakeError::Late));
-    let answer = answer.map_err(|trouble| refusal(&token.address, trouble))?;
+    let expected_peer = (token.fingerprint, Some(token.maker));
+    let pending = timeout(ANSWERED_WITHIN, ask(&token.address, expected_peer, &request, way, clock));
+    let answer = pending.await.unwrap_or(Err(HandshakeError::Late));
+    let answer = answer.map_err(|error| refusal(&token.address, error))?;
     if !answer.code.is_empty() {
-        return Err(Refusal::told(&answer.code, &answer.text));
+        return Err(Refusal::from_peer(&answer.code, &answer.text));
     }
-    let (kept, proof, authority) = read_answer(wanted, key, answer)?;
+    let (kept, credentials, authority) = read_answer(wanted, key, answer)?;
     if authority != token.fingerprint {
         return Err(Refusal::new(&codes::PEER_NONSENSE, "invalid response: its CA does not match the token"));
     }
-    files.keep(&kept, &proof)?;
+    files.keep(&kept, &credentials)?;
     Ok(kept)
 }
 
@@ -145,7 +145,7 @@ pub(super) async fn ask(
     let connecting = timeout(CONNECTED_WITHIN, way.connect(address));
     let stream = connecting.await.map_err(|_| HandshakeError::Late)?.map_err(HandshakeError::Broken)?;
     let connector = tokio_rustls::TlsConnector::from(config);
-    let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
+    let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::classify_error)?;
     // A removed node still has a valid certificate, and could use the secret to join.
     if let Some((cluster, node)) = only {
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
@@ -156,11 +156,11 @@ pub(super) async fn ask(
             return Err(HandshakeError::Refused(Refusal::new(&codes::PEER_OTHER_NODE, text)));
         }
     }
-    say(&mut stream, request).await.map_err(tls::trouble)?;
-    Incoming::new(ANSWER_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)
+    write_message(&mut stream, request).await.map_err(tls::classify_error)?;
+    Incoming::new(ANSWER_BYTES_MAX).read_message(&mut stream).await.map_err(tls::classify_error)
 }
 
-pub(super) fn request(secret: &[u8], wanted: &Wanted, key: &NewKey) -> Request {
+pub(super) fn request(secret: &[u8], wanted: &JoinProperties, key: &NewKey) -> Request {
     Request {
         protocol: PROTOCOL_OLDEST,
         edition: PROTOCOL,
@@ -179,7 +179,7 @@ pub(super) fn request(secret: &[u8], wanted: &Wanted, key: &NewKey) -> Request {
 
 /// Validates the identity that an admitted node was given. The fingerprint is that of its CA.
 pub(super) fn read_answer(
-    wanted: Wanted,
+    wanted: JoinProperties,
     key: NewKey,
     answer: Answer,
 ) -> Result<(NodeRecord, NodeCredentials, Fingerprint), Refusal> {
@@ -194,17 +194,17 @@ pub(super) fn read_answer(
         nodes: answer.nodes.into_iter().map(|(node, address)| (NodeId(node), address)).collect(),
         gone: BTreeSet::new(),
     };
-    let proof = NodeCredentials { ca: answer.ca, certificate: answer.certificate, key: key.pem };
-    let identity = Identity::new(kept.cluster, kept.node, kept.name.clone(), &proof);
+    let credentials = NodeCredentials { ca: answer.ca, certificate: answer.certificate, key: key.pem };
+    let identity = Identity::new(kept.cluster, kept.node, kept.name.clone(), &credentials);
     let identity = identity.map_err(|error| nonsense(error.to_string()))?;
-    Ok((kept, proof, identity.fingerprint()))
+    Ok((kept, credentials, identity.fingerprint()))
 }
 
 /// Converts a failed request to `address` into an error.
-pub(super) fn refusal(address: &str, trouble: HandshakeError) -> Refusal {
+pub(super) fn refusal(address: &str, cause: HandshakeError) -> Refusal {
     let unreachable =
         |why: String| Refusal::new(&codes::PEER_UNREACHABLE, format!("request to {address} failed: {why}"));
-    match trouble {
+    match cause {
         HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal) => refusal,
         HandshakeError::Broken(error) => unreachable(error.to_string()),
         HandshakeError::Late => unreachable("timed out".to_owned()),

@@ -11,13 +11,13 @@ use runtime::observe::codes::{self, Code};
 use runtime::transport::edition::Agreed;
 use tokio::net::TcpListener;
 
-use super::admission::{Admits, Admitted, Asks, Joins};
+use super::admission::{AdmissionRequest, Admitted, Joins, NodeAdmitter};
 use super::bootstrap::found;
 use super::files::{Files, NodeRecord};
-use super::joining::{Wanted, join, move_to};
+use super::joining::{JoinProperties, join, move_to};
 use super::tokens::{JoinToken, make};
 use crate::Refusal;
-use crate::net::testing::{Heard, NOW, SILENCE_MAX, clock};
+use crate::net::testing::{NOW, RecordingHandler, SILENCE_MAX, clock};
 use crate::net::{Connector, Sessions, Settings, Start};
 
 const DATA: &str = "/data";
@@ -25,17 +25,17 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Assigns ids from 2, idempotently. Rejects the name "taken".
 #[derive(Debug, Default)]
-pub(super) struct Catalog(Mutex<Vec<Asks>>);
+pub(super) struct Catalog(Mutex<Vec<AdmissionRequest>>);
 
-impl Admits for Catalog {
-    fn admit(&self, asks: Asks) -> Admitted<'_> {
+impl NodeAdmitter for Catalog {
+    fn admit(&self, request: AdmissionRequest) -> Admitted<'_> {
         Box::pin(async move {
-            if asks.name == "taken" {
+            if request.name == "taken" {
                 return Err(Refusal::new(&codes::JOIN_REFUSED, "the name is taken"));
             }
             let mut all = self.0.lock().unwrap();
-            let at = all.iter().position(|known| known.join == asks.join).unwrap_or_else(|| {
-                all.push(asks);
+            let at = all.iter().position(|known| known.join == request.join).unwrap_or_else(|| {
+                all.push(request);
                 all.len() - 1
             });
             Ok(NodeId(u64::try_from(at).unwrap() + 2))
@@ -67,7 +67,8 @@ async fn first(seed: u64) -> First {
     let kept = found(&files, "a", &address, NOW, &SimEntropy::new(seed)).unwrap();
     let catalog = Arc::new(Catalog::default());
     let joins = Joins::new(files.clone(), kept.clone(), catalog.clone(), clock()).unwrap();
-    let sessions = start(&files, &kept, listener, Some(Arc::new(joins)), Arc::new(Heard::default()));
+    let sessions =
+        start(&files, &kept, listener, Some(Arc::new(joins)), Arc::new(RecordingHandler::default()));
     First { files, kept, catalog, sessions }
 }
 
@@ -76,7 +77,7 @@ fn start(
     kept: &NodeRecord,
     listener: TcpListener,
     joins: Option<Arc<Joins>>,
-    hears: Arc<Heard>,
+    handler: Arc<RecordingHandler>,
 ) -> Arc<Sessions> {
     let start = Start {
         expelled: Vec::new(),
@@ -84,7 +85,7 @@ fn start(
         identity: Arc::new(files.identity(kept).unwrap()),
         incarnation: kept.node.0,
         listener,
-        hears,
+        handler,
         settings: Settings { silence_max: SILENCE_MAX },
         way: Connector::default(),
         joins,
@@ -98,8 +99,12 @@ fn token(first: &First, seed: u64) -> JoinToken {
     make(&first.files, HOUR, NOW, &SimEntropy::new(seed)).unwrap()
 }
 
-pub(super) fn wanted(name: &str) -> Wanted {
-    Wanted { name: name.to_owned(), address: "127.0.0.1:4003".to_owned(), ..Wanted::default() }
+pub(super) fn wanted(name: &str) -> JoinProperties {
+    JoinProperties {
+        name: name.to_owned(),
+        address: "127.0.0.1:4003".to_owned(),
+        ..JoinProperties::default()
+    }
 }
 
 async fn check_refused(files: &Files, token: &JoinToken, name: &str, code: &Code) -> Refusal {
@@ -116,7 +121,7 @@ async fn a_node_joins_with_a_token_and_has_a_session_at_once() {
     let address = listener.local_addr().unwrap().to_string();
     let (disk, files) = empty(2);
     let text = token(&first, 7).encode();
-    let wanted = Wanted { address: address.clone(), site: "s1".to_owned(), ..wanted("b") };
+    let wanted = JoinProperties { address: address.clone(), site: "s1".to_owned(), ..wanted("b") };
     let kept = join(&files, &JoinToken::parse(&text).unwrap(), wanted, &Connector::default(), clock())
         .await
         .unwrap();
@@ -125,10 +130,10 @@ async fn a_node_joins_with_a_token_and_has_a_session_at_once() {
     assert_eq!(first.catalog.0.lock().unwrap()[0].site, "s1");
     disk.restart(Restart::PowerCut);
     assert_eq!(files.read().unwrap(), Some(kept.clone()), "all of it is on the disk");
-    let heard = Arc::new(Heard::default());
-    let sessions = start(&files, &kept, listener, None, heard.clone());
+    let recorder = Arc::new(RecordingHandler::default());
+    let sessions = start(&files, &kept, listener, None, recorder.clone());
     sessions.know(kept.nodes.clone());
-    heard.until(|all| !all.is_empty()).await;
+    recorder.until(|all| !all.is_empty()).await;
     assert_eq!(sessions.peers()[0].node, NodeId(1));
     sessions.stop().await;
     first.sessions.stop().await;
@@ -177,8 +182,8 @@ async fn invalid_or_expired_tokens_are_rejected_on_either_side() {
     let (_, files) = empty(2);
     let good = token(&first, 7);
     let text = good.encode();
-    for spoilt in ["", "x", &text[1..], &text[..text.len() - 4], &text.replace('A', "B")] {
-        let refusal = JoinToken::parse(spoilt).expect_err("no token");
+    for invalid in ["", "x", &text[1..], &text[..text.len() - 4], &text.replace('A', "B")] {
+        let refusal = JoinToken::parse(invalid).expect_err("no token");
         assert_eq!(refusal.code, &codes::JOIN_TOKEN_INVALID);
     }
     let guessed = JoinToken { secret: [1; 32], ..good.clone() };
@@ -214,10 +219,10 @@ async fn a_token_that_leads_to_another_cluster_is_refused_by_the_fingerprint() {
     let (_, files) = empty(3);
     let misled = JoinToken { address: here.kept.address.clone(), ..token(&there, 7) };
     check_refused(&files, &misled, "b", &codes::PEER_NOT_TRUSTED).await;
-    let nobody = JoinToken { address: "127.0.0.1:1".to_owned(), ..token(&there, 8) };
-    check_refused(&files, &nobody, "b", &codes::PEER_UNREACHABLE).await;
+    let unreachable = JoinToken { address: "127.0.0.1:1".to_owned(), ..token(&there, 8) };
+    check_refused(&files, &unreachable, "b", &codes::PEER_UNREACHABLE).await;
     for (name, address) in [("no name", "h:1"), ("b", "no address"), ("b", "h:0"), ("b", "0.0.0.0:1")] {
-        let wanted = Wanted { address: address.to_owned(), ..wanted(name) };
+        let wanted = JoinProperties { address: address.to_owned(), ..wanted(name) };
         let refusal = join(&files, &token(&there, 9), wanted, &Connector::default(), clock())
             .await
             .expect_err("refused");
@@ -232,7 +237,7 @@ async fn a_tokens_secret_is_sent_only_to_its_issuer() {
     let kept = join(&other, &token(&first, 7), wanted("b"), &Connector::default(), clock()).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let sessions = start(&other, &kept, listener, None, Arc::new(Heard::default()));
+    let sessions = start(&other, &kept, listener, None, Arc::new(RecordingHandler::default()));
     check_refused(&new, &JoinToken { address, ..token(&first, 8) }, "c", &codes::PEER_OTHER_NODE).await;
     sessions.stop().await;
 }
@@ -243,7 +248,7 @@ async fn a_node_that_others_could_not_reach_does_not_join() {
     let (_, files) = empty(2);
     let far = JoinToken { address: "a.example:4003".to_owned(), ..token(&first, 7) };
     for address in ["127.0.0.1:4003", "localhost:4003", "[::1]:4003"] {
-        let wanted = Wanted { address: address.to_owned(), ..wanted("b") };
+        let wanted = JoinProperties { address: address.to_owned(), ..wanted("b") };
         let refusal = join(&files, &far, wanted, &Connector::default(), clock()).await.expect_err("refused");
         assert_eq!(refusal.code, &codes::JOIN_REFUSED);
         assert!(refusal.text.contains("--address") && refusal.text.contains(address), "{refusal}");
@@ -280,14 +285,15 @@ async fn only_a_node_with_the_ca_key_issues_tokens_and_admits_nodes() {
     let joins = Joins::new(files.clone(), kept.clone(), first.catalog.clone(), clock()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let sessions = start(&files, &kept, listener, Some(Arc::new(joins)), Arc::new(Heard::default()));
+    let sessions =
+        start(&files, &kept, listener, Some(Arc::new(joins)), Arc::new(RecordingHandler::default()));
     // The key is added, removed and added again while the node runs.
     let authority = first.files.authority(&first.kept).unwrap().unwrap();
-    files.keep_authority(&authority).unwrap();
+    files.persist_ca_key(&authority).unwrap();
     let token = JoinToken { address, ..make(&files, HOUR, NOW, &SimEntropy::new(8)).unwrap() };
     files.remove_file("ca.key").unwrap();
     check_refused(&empty, &token, "c", &codes::NO_IDENTITY).await;
-    files.keep_authority(&authority).unwrap();
+    files.persist_ca_key(&authority).unwrap();
     join(&empty, &token, wanted("c"), &Connector::default(), clock()).await.unwrap();
     sessions.stop().await;
 }
@@ -324,7 +330,7 @@ fn cluster_creation_is_atomic_across_power_cuts() {
                 outcomes[1] += 1;
             }
             None => {
-                assert!(begun.is_err(), "what was told to be done is there");
+                assert!(begun.is_err(), "acknowledged changes are durable");
                 found(&files, "a", "h:1", NOW, &SimEntropy::new(2)).expect("it can be done again");
                 outcomes[0] += 1;
             }
@@ -372,12 +378,12 @@ fn a_wal_and_its_identity_can_only_be_used_together() {
     let (files, kept, remove, _) = ran();
     assert!(files.check_data(&NodeRecord { node: NodeId(2), ..kept.clone() }).is_err(), "another's log");
     remove("log/owner");
-    assert_eq!(files.check_data(&kept).expect_err("a log that was begun anew").code, &codes::DATA_GONE);
+    assert_eq!(files.check_data(&kept).expect_err("a recreated log").code, &codes::DATA_GONE);
     for gone in ["log/owner", "cluster/has-run"] {
         let (files, _, remove, found) = ran();
         [gone, "cluster/identity.json"].into_iter().for_each(remove);
         assert_eq!(files.read().expect_err("it would run alone").code, &codes::IDENTITY_UNUSABLE);
-        assert_eq!(found(&files).expect_err("the authority's key would go").code, &codes::IDENTITY_UNUSABLE);
+        assert_eq!(found(&files).expect_err("the CA key would be lost").code, &codes::IDENTITY_UNUSABLE);
     }
 }
 

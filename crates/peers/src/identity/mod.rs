@@ -124,7 +124,7 @@ pub struct Identity {
     /// Its display name.
     pub name: String,
     pub(super) ca: CertificateDer<'static>,
-    pub(super) shown: renewal::Shown,
+    pub(super) shown: renewal::PresentedCertificate,
     pub(super) key: PrivateKeyDer<'static>,
     /// The node's identity from before a cluster recovery replaced the CA.
     pub(super) retired: Option<Box<Self>>,
@@ -136,16 +136,24 @@ impl Identity {
         cluster: ClusterId,
         node: NodeId,
         name: String,
-        proof: &NodeCredentials,
+        credentials: &NodeCredentials,
     ) -> Result<Self, Unusable> {
-        let ca = certificate("the CA certificate", &proof.ca)?;
-        let own = certificate("the node's certificate", &proof.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(proof.key.as_bytes())
+        let ca = certificate("the CA certificate", &credentials.ca)?;
+        let own = certificate("the node's certificate", &credentials.certificate)?;
+        let key = PrivateKeyDer::from_pem_slice(credentials.key.as_bytes())
             .map_err(|error| Unusable::Text { what: "the node's key", why: error.to_string() })?;
         if !is_for(&own, cluster, node) {
             return Err(Unusable::OtherNode { host: host_of(cluster, node) });
         }
-        Ok(Self { cluster, node, name, ca, shown: renewal::Shown::new(own), key, retired: None })
+        Ok(Self {
+            cluster,
+            node,
+            name,
+            ca,
+            shown: renewal::PresentedCertificate::new(own),
+            key,
+            retired: None,
+        })
     }
 
     /// The fingerprint of the cluster's CA.
@@ -194,19 +202,19 @@ mod tests {
         let cluster = ClusterId([1; 16]);
         let authority = CertificateAuthority::found(cluster, NOW).unwrap();
         let key = new_key().unwrap();
-        let proof = NodeCredentials {
+        let credentials = NodeCredentials {
             ca: authority.certificate_pem().to_owned(),
             certificate: authority.sign(NodeId(12), &key.public, NOW).unwrap(),
             key: key.pem,
         };
-        let identity = |cluster, node| Identity::new(cluster, NodeId(node), "a".to_owned(), &proof);
+        let identity = |cluster, node| Identity::new(cluster, NodeId(node), "a".to_owned(), &credentials);
         assert!(identity(cluster, 12).is_ok());
         for (cluster, node) in [(cluster, 1), (cluster, 2), (ClusterId([2; 16]), 12)] {
             assert!(matches!(identity(cluster, node), Err(Unusable::OtherNode { .. })), "{node}");
         }
-        assert!(!format!("{proof:?}").contains(&proof.key), "a key is not logged by accident");
-        let spoilt = NodeCredentials { key: "no key".to_owned(), ..proof.clone() };
-        let refused = Identity::new(cluster, NodeId(12), String::new(), &spoilt);
+        assert!(!format!("{credentials:?}").contains(&credentials.key), "a key is not logged by accident");
+        let invalid = NodeCredentials { key: "no key".to_owned(), ..credentials.clone() };
+        let refused = Identity::new(cluster, NodeId(12), String::new(), &invalid);
         assert!(matches!(refused, Err(Unusable::Text { what: "the node's key", .. })));
     }
 }

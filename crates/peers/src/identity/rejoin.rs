@@ -7,7 +7,7 @@ use engine::catalog::NodeView;
 use runtime::config::Config;
 use runtime::observe::codes;
 
-use super::admission::{Asks, JoinCredential};
+use super::admission::{AdmissionRequest, JoinCredential};
 use super::files::Files;
 use crate::Refusal;
 
@@ -32,19 +32,23 @@ pub fn check_standalone(files: &Files, config: &Config) -> Result<(), Refusal> {
 }
 
 /// Checks that a joining node may replace `old`, the member of the same name.
-pub fn check_replacement(old: &NodeView, is_unresponsive: bool, asks: &Asks) -> Result<(), Refusal> {
+pub fn check_replacement(
+    old: &NodeView,
+    is_unresponsive: bool,
+    request: &AdmissionRequest,
+) -> Result<(), Refusal> {
     let name = &old.name;
     let location = [
-        ("--site", &old.site, &asks.site),
-        ("--fault-domain", &old.fault_domain, &asks.fault_domain),
-        ("--upgrade-domain", &old.upgrade_domain, &asks.upgrade_domain),
+        ("--site", &old.site, &request.site),
+        ("--fault-domain", &old.fault_domain, &request.fault_domain),
+        ("--upgrade-domain", &old.upgrade_domain, &request.upgrade_domain),
     ];
     let omitted = location.into_iter().filter(|(_, before, now)| now.is_empty() && !before.is_empty());
     let mut flags: Vec<_> = omitted.map(|(flag, before, _)| format!("{flag}={before}")).collect();
-    flags.extend((old.witness && !asks.witness).then(|| "--witness".to_owned()));
+    flags.extend((old.witness && !request.witness).then(|| "--witness".to_owned()));
     let text = if !is_unresponsive {
         format!("node {name} is still running; stop it before another takes its place")
-    } else if asks.credential == JoinCredential::BootstrapSecret && asks.address != old.address {
+    } else if request.credential == JoinCredential::BootstrapSecret && request.address != old.address {
         format!(
             "node {name} has another address, {}; to replace it, use `outlast cluster token --rejoin {name}`",
             old.address

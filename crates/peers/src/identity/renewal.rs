@@ -27,11 +27,11 @@ use crate::net::wire::{PROTOCOL, PROTOCOL_OLDEST};
 /// How long before expiry a certificate is renewed.
 const EARLY: Duration = Duration::from_secs(365 * 86_400);
 /// The interval between expiry checks.
-const LOOK_EVERY: Duration = Duration::from_secs(3_600);
+const POLL_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The interval once the certificate has expired and peers reject it.
 const HURRY: Duration = Duration::from_secs(5);
 /// The minimum interval between warnings about failed renewals.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Renews this node's certificate when it is due.
 #[derive(Debug)]
@@ -51,27 +51,27 @@ pub struct Renewing {
 impl Renewing {
     /// Checks periodically until cancelled. `nodes` returns the peers' current addresses.
     pub async fn run(self, metrics: Arc<Metrics>, nodes: impl Fn() -> BTreeMap<NodeId, String>) {
-        let mut told_at = None;
+        let mut warned_at = None;
         loop {
-            let looked = self.look(nodes()).await;
-            self.tell(&metrics);
+            let checked = self.renew_if_due(nodes()).await;
+            self.export_expiry(&metrics);
             // Renewal starts a year early, so failures matter only near expiry.
             let is_soon = metrics.certificates.is_soon(Certificate::Node, self.clock.wall());
             let now = self.clock.monotonic();
-            if let Err(why) = looked
+            if let Err(why) = checked
                 && is_soon
-                && told_at.is_none_or(|at| at + TELL_EVERY <= now)
+                && warned_at.is_none_or(|at| at + WARN_INTERVAL <= now)
             {
-                told_at = Some(now);
+                warned_at = Some(now);
                 tracing::warn!(code = why.code.id, %why, "failed to renew the node certificate");
             }
             let has_ended = self.ends() <= self.clock.wall();
-            tokio::time::sleep(if has_ended { HURRY } else { LOOK_EVERY }).await;
+            tokio::time::sleep(if has_ended { HURRY } else { POLL_INTERVAL }).await;
         }
     }
 
     /// Exports the expiry times of the node and CA certificates.
-    fn tell(&self, metrics: &Metrics) {
+    fn export_expiry(&self, metrics: &Metrics) {
         metrics.certificates.ends(Certificate::Node, Some(self.ends()));
         metrics.certificates.ends(Certificate::Authority, end_of(&self.identity.ca));
     }
@@ -81,7 +81,7 @@ impl Renewing {
     }
 
     /// Renews the certificate if it is due.
-    pub async fn look(&self, nodes: BTreeMap<NodeId, String>) -> Result<(), Refusal> {
+    pub async fn renew_if_due(&self, nodes: BTreeMap<NodeId, String>) -> Result<(), Refusal> {
         if self.is_good() || self.sign_here()? {
             return Ok(());
         }
@@ -97,12 +97,12 @@ impl Renewing {
     }
 
     fn is_good(&self) -> bool {
-        self.clock.wall() + EARLY < self.ends() && !self.is_of_the_future()
+        self.clock.wall() + EARLY < self.ends() && !self.is_issued_in_future()
     }
 
     /// Whether the issuer's clock was far ahead. If the local time precedes even the CA certificate, the
     /// local clock is the wrong one.
-    fn is_of_the_future(&self) -> bool {
+    fn is_issued_in_future(&self) -> bool {
         let now = self.clock.wall();
         begins_after(&self.identity.shown.now(), now) && !begins_after(&self.identity.ca, now)
     }
@@ -131,12 +131,12 @@ impl Renewing {
             ..Request::default()
         };
         let any_node = (self.identity.fingerprint(), None);
-        let asking = ask(address, any_node, &request, &self.way, Arc::clone(&self.clock));
+        let pending = ask(address, any_node, &request, &self.way, Arc::clone(&self.clock));
         let late = |_| Refusal::new(&codes::PEER_UNREACHABLE, format!("request to {address} timed out"));
-        let answer = timeout(ANSWERED_WITHIN, asking).await.map_err(late)?;
-        let answer = answer.map_err(|trouble| refusal(address, trouble))?;
+        let answer = timeout(ANSWERED_WITHIN, pending).await.map_err(late)?;
+        let answer = answer.map_err(|error| refusal(address, error))?;
         if !answer.code.is_empty() {
-            return Err(Refusal::told(&answer.code, &answer.text));
+            return Err(Refusal::from_peer(&answer.code, &answer.text));
         }
         self.take(&answer.certificate, &key.public)
     }
@@ -149,10 +149,10 @@ impl Renewing {
         {
             return Err(nonsense("is not for this node, or was not issued by its CA"));
         }
-        if end_of(&new) <= Some(self.ends()) && !self.is_of_the_future() {
+        if end_of(&new) <= Some(self.ends()) && !self.is_issued_in_future() {
             return Err(nonsense("expires no later than the old one"));
         }
-        self.files.keep_certificate(pem)?;
+        self.files.persist_certificate(pem)?;
         self.identity.shown.renew(new);
         tracing::info!(node = self.kept.node.0, "renewed the node certificate");
         Ok(())
@@ -161,9 +161,9 @@ impl Renewing {
 
 /// The certificate that a node presents, replaceable at run time.
 #[derive(Debug, Clone)]
-pub(crate) struct Shown(Arc<Mutex<CertificateDer<'static>>>);
+pub(crate) struct PresentedCertificate(Arc<Mutex<CertificateDer<'static>>>);
 
-impl Shown {
+impl PresentedCertificate {
     pub(super) fn new(certificate: CertificateDer<'static>) -> Self {
         Self(Arc::new(Mutex::new(certificate)))
     }

@@ -19,7 +19,7 @@ use super::renewal::Renewing;
 use super::tokens::make;
 use super::validity::{begins_after, end_of};
 use super::{Identity, is_for};
-use crate::net::testing::{Heard, NOW, SILENCE_MAX};
+use crate::net::testing::{NOW, RecordingHandler, SILENCE_MAX};
 use crate::net::{Connector, Sessions, Settings, Start};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
@@ -29,7 +29,7 @@ struct Started {
     identity: Arc<Identity>,
     renewing: Renewing,
     sessions: Arc<Sessions>,
-    heard: Arc<Heard>,
+    received: Arc<RecordingHandler>,
 }
 
 fn renewing(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Renewing {
@@ -47,14 +47,14 @@ async fn start(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Start
     let identity = Arc::clone(&renewing.identity);
     let joins = Joins::new(files.clone(), kept.clone(), Arc::new(Catalog::default()), clock.clone());
     renewing.sign_here().unwrap();
-    let heard = Arc::new(Heard::default());
+    let recorder = Arc::new(RecordingHandler::default());
     let sessions = Sessions::start(Start {
         expelled: Vec::new(),
         agreed: Agreed::not_yet(),
         identity: Arc::clone(&identity),
         incarnation: kept.node.0,
         listener: TcpListener::bind(&kept.address).await.unwrap(),
-        hears: heard.clone(),
+        handler: recorder.clone(),
         settings: Settings { silence_max: SILENCE_MAX },
         way: Connector::default(),
         joins: Some(Arc::new(joins.unwrap())),
@@ -63,7 +63,7 @@ async fn start(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Start
     });
     let sessions = sessions.unwrap();
     sessions.know(kept.nodes.clone());
-    Started { identity, renewing, sessions, heard }
+    Started { identity, renewing, sessions, received: recorder }
 }
 
 fn files(seed: u64) -> Files {
@@ -80,7 +80,7 @@ async fn two(clock: &Arc<SimClock>) -> [(Files, NodeRecord); 2] {
     let mut first = found(&one, "a", &free_address().await, NOW, &SimEntropy::new(1)).unwrap();
     let running = start(&one, &first, clock).await;
     let token = make(&one, YEAR, NOW, &SimEntropy::new(7)).unwrap();
-    let about = super::joining::Wanted { address: free_address().await, ..wanted("b") };
+    let about = super::joining::JoinProperties { address: free_address().await, ..wanted("b") };
     let second = join(&two, &token, about, &Connector::default(), clock.clone()).await.unwrap();
     running.sessions.stop().await;
     first.nodes.insert(second.node, second.address.clone());
@@ -93,12 +93,12 @@ async fn a_cluster_recovers_after_all_certificates_expire_including_the_ca() {
     let [(one, first), (two, second)] = two(&clock).await;
     clock.jump_wall(NOW + YEAR * 25);
     let second = start(&two, &second, &clock).await;
-    let before = second.renewing.look(second.renewing.kept.nodes.clone()).await.unwrap_err();
+    let before = second.renewing.renew_if_due(second.renewing.kept.nodes.clone()).await.unwrap_err();
     assert_eq!(before.code, &codes::CERTIFICATE_ENDS, "the node with the key is down: {before}");
     let first = start(&one, &first, &clock).await;
-    second.renewing.look(second.renewing.kept.nodes.clone()).await.unwrap();
+    second.renewing.renew_if_due(second.renewing.kept.nodes.clone()).await.unwrap();
     // The new certificate is used without a restart, and is persisted.
-    second.heard.until(|all| !all.is_empty()).await;
+    second.received.until(|all| !all.is_empty()).await;
     let kept = two.identity(&second.renewing.kept).unwrap();
     assert_eq!(kept.shown.now(), second.identity.shown.now());
     assert!(end_of(&kept.shown.now()).unwrap() > NOW + YEAR * 34);
@@ -118,15 +118,15 @@ async fn a_certificate_is_renewed_in_its_last_year_unless_the_node_was_removed()
     let (old, nodes) = (shown(), second.nodes.clone());
     assert!(is_for(&old, second.cluster, second.node));
     clock.jump_wall(NOW + YEAR * 9 - Duration::from_secs(60));
-    node.renewing.look(nodes.clone()).await.unwrap();
-    assert_eq!(shown(), old, "it is good for more than a year");
+    node.renewing.renew_if_due(nodes.clone()).await.unwrap();
+    assert_eq!(shown(), old, "it is valid for more than a year");
     clock.jump_wall(NOW + YEAR * 9);
     running.sessions.know([(NodeId(3), "127.0.0.1:1".to_owned())].into());
-    let refused = node.renewing.look(nodes.clone()).await.unwrap_err();
+    let refused = node.renewing.renew_if_due(nodes.clone()).await.unwrap_err();
     assert!(refused.text.contains("removed"), "{refused}");
     assert_eq!(shown(), old);
     running.sessions.know(first.nodes.clone());
-    node.renewing.look(nodes).await.unwrap();
+    node.renewing.renew_if_due(nodes).await.unwrap();
     assert_eq!(end_of(&shown()), Some(NOW + YEAR * 19));
     for node in [running, node] {
         node.sessions.stop().await;

@@ -143,8 +143,8 @@ fn store(files: &Files, name: &str, stored: &Stored) -> Result<(), Refusal> {
 
 fn load(files: &Files, name: &str) -> Result<Option<Stored>, Refusal> {
     let Some(text) = files.read_file(name)? else { return Ok(None) };
-    let spoilt = |error| Refusal::new(&codes::IDENTITY_UNUSABLE, format!("cluster/{name}: {error}"));
-    serde_json::from_str(&text).map(Some).map_err(spoilt)
+    let unusable = |error| Refusal::new(&codes::IDENTITY_UNUSABLE, format!("cluster/{name}: {error}"));
+    serde_json::from_str(&text).map(Some).map_err(unusable)
 }
 
 /// Creates a token that lasts `valid` from `now`, and deletes expired ones. The directory must have the CA
@@ -216,7 +216,7 @@ pub(super) fn use_up(
     let mut stored = load(files, &name)?.ok_or_else(|| invalid("this node did not issue the token"))?;
     check_time(stored.expires, now)?;
     match (stored.replaces.as_deref(), replaces) {
-        (Some(allowed), asked) if asked != Some(allowed) => {
+        (Some(allowed), requested) if requested != Some(allowed) => {
             return Err(invalid(&format!("this token only works with `--name {allowed} --rejoin`")));
         }
         (None, Some(name)) => {

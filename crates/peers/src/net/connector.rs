@@ -47,8 +47,8 @@ impl Connector {
         let Some(proxy) = &self.proxy else { return connected };
         let broken = |error: io::Error| io::Error::new(error.kind(), format!("proxy {proxy}: {error}"));
         let mut stream = connected.map_err(broken)?;
-        let asked = format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n\r\n");
-        stream.write_all(asked.as_bytes()).await.map_err(broken)?;
+        let request = format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.map_err(broken)?;
         let answer = read_head(&mut stream).await.map_err(broken)?;
         let line = answer.lines().next().unwrap_or_default();
         if line.split(' ').nth(1).is_some_and(|status| status.starts_with('2')) {
@@ -89,9 +89,9 @@ mod tests {
         let way = Connector::new(Some(listener.local_addr().unwrap().to_string()));
         let proxy = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let asked = read_head(&mut stream).await.unwrap();
+            let request = read_head(&mut stream).await.unwrap();
             stream.write_all(answer.as_bytes()).await.unwrap();
-            asked
+            request
         });
         let connected = match way.connect("b.example:4003").await {
             Ok(mut stream) => {
@@ -105,9 +105,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_proxy_is_asked_for_the_peer_and_bytes_after_its_response_are_preserved() {
-        let (connected, asked) = connect("HTTP/1.1 200 Connected\r\nVia: x\r\n\r\nhello").await;
+        let (connected, request) = connect("HTTP/1.1 200 Connected\r\nVia: x\r\n\r\nhello").await;
         assert_eq!(connected.unwrap(), "hello");
-        assert_eq!(asked, "CONNECT b.example:4003 HTTP/1.1\r\nHost: b.example:4003\r\n\r\n");
+        assert_eq!(request, "CONNECT b.example:4003 HTTP/1.1\r\nHost: b.example:4003\r\n\r\n");
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
-use super::handshake::{Dialled, Greeted, HandshakeError};
+use super::handshake::{Dialled, EstablishedConnection, HandshakeError};
 use super::relay;
 use super::session;
 use super::sessions::{Addresses, Shared};
@@ -27,7 +27,7 @@ use super::tls;
 const RETRY: RetryPolicy = RetryPolicy::new(Duration::from_millis(100), PAUSE_MAX);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Interval between direct attempts while relayed, in multiples of `silence_max`.
-const DETOUR: u32 = 2;
+const DIRECT_RETRY_FACTOR: u32 = 2;
 /// The extra delay of the node with the higher id before each attempt, in addition to the backoff.
 const YIELDED: Duration = Duration::from_millis(300);
 
@@ -35,19 +35,20 @@ const YIELDED: Duration = Duration::from_millis(300);
 pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Receiver<Addresses>) {
     let mut failures = 0;
     // The relayed session, which ends with this dialler.
-    let mut detours = JoinSet::new();
+    let mut relays = JoinSet::new();
     loop {
         shared.table.lacks_straight(node).await;
-        while detours.try_join_next().is_some() {}
-        let before = shared.table.is_detour(node);
+        while relays.try_join_next().is_some() {}
+        let before = shared.table.is_relayed(node);
         let yielded = if shared.own.identity.node < node { Duration::ZERO } else { YIELDED };
         let pause = if failures == 0 { Duration::ZERO } else { RETRY.delay(failures, None) };
-        let pausing = if before.is_some() { shared.settings.silence_max * DETOUR } else { pause };
+        let pausing =
+            if before.is_some() { shared.settings.silence_max * DIRECT_RETRY_FACTOR } else { pause };
         tokio::time::sleep(drawn(&*shared.entropy, pausing) + yielded).await;
         let nodes = addresses.borrow().clone();
         let Some(address) = nodes.get(&node) else { return };
         let found = shared.way.first_hop(address).find().await;
-        if shared.table.is_detour(node) != before {
+        if shared.table.is_relayed(node) != before {
             continue;
         }
         let began = shared.clock.monotonic();
@@ -55,25 +56,25 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
             Ok(()) => connect(&shared, address).await,
             Err(error) => Err(HandshakeError::Broken(error)),
         };
-        match greet(&shared, stream, Dialled { node, is_detour: false }).await {
-            Ok(greeted) => {
+        match greet(&shared, stream, Dialled { node, is_relayed: false }).await {
+            Ok(connection) => {
                 shared.quiet.forget(node);
-                run_session(&shared, greeted).await;
+                run_session(&shared, connection).await;
                 let lived = shared.clock.monotonic().saturating_sub(began);
                 failures = if lived > PAUSE_MAX { 1 } else { failures + 1 };
             }
-            Err(trouble) => {
+            Err(cause) => {
                 failures += 1;
-                shared.quiet.tell_dialled(node, address, &trouble);
-                if matches!(&trouble, HandshakeError::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED)
+                shared.quiet.log_outbound(node, address, &cause);
+                if matches!(&cause, HandshakeError::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED)
                 {
-                    shared.hears.removed();
+                    shared.handler.removed();
                 }
                 let is_cut_off =
-                    matches!(trouble, HandshakeError::Broken(_) | HandshakeError::Late) && before.is_none();
-                if is_cut_off && let Some(greeted) = take_detour(&shared, node, &nodes).await {
+                    matches!(cause, HandshakeError::Broken(_) | HandshakeError::Late) && before.is_none();
+                if is_cut_off && let Some(connection) = dial_via_relay(&shared, node, &nodes).await {
                     let shared = Arc::clone(&shared);
-                    detours.spawn(async move { run_session(&shared, greeted).await });
+                    relays.spawn(async move { run_session(&shared, connection).await });
                 }
             }
         }
@@ -81,20 +82,20 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
 }
 
 /// Runs a session and logs its start and end.
-pub(super) async fn run_session<S>(shared: &Shared, greeted: Greeted<S>)
+pub(super) async fn run_session<S>(shared: &Shared, connection: EstablishedConnection<S>)
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
-    let (node, name) = (greeted.place.peer.node.0, greeted.name.clone());
+    let (node, name) = (connection.place.peer.node.0, connection.name.clone());
     tracing::info!(node, name, "peer session established");
-    let why = session::run(greeted, Arc::clone(&shared.hears), shared.settings.silence_max).await;
+    let why = session::run(connection, Arc::clone(&shared.handler), shared.settings.silence_max).await;
     match why {
-        session::Why::Closed => tracing::info!(node, name, "peer session closed"),
-        session::Why::Silent(_)
-        | session::Why::Stalled(_)
-        | session::Why::Ended
-        | session::Why::Broken(_)
-        | session::Why::Nonsense(_) => {
+        session::CloseReason::Closed => tracing::info!(node, name, "peer session closed"),
+        session::CloseReason::Silent(_)
+        | session::CloseReason::Stalled(_)
+        | session::CloseReason::Ended
+        | session::CloseReason::Broken(_)
+        | session::CloseReason::Malformed(_) => {
             tracing::warn!(code = codes::PEER_LOST.id, node, name, %why, "peer session lost");
         }
     }
@@ -109,28 +110,28 @@ async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     shared: &Shared,
     stream: Result<S, HandshakeError>,
     dialled: Dialled,
-) -> Result<Greeted<TlsStream<S>>, HandshakeError> {
+) -> Result<EstablishedConnection<TlsStream<S>>, HandshakeError> {
     let stream = stream?;
-    let greeting = async {
+    let handshake = async {
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(&shared.dialling));
-        let stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
+        let stream = connector.connect(tls::any_name(), stream).await.map_err(tls::classify_error)?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
         shared.own.greet(stream, certificate.map(|it| it.into_owned()), Some(dialled), &shared.table).await
     };
-    timeout(shared.settings.greeting_max(), greeting).await.map_err(|_| HandshakeError::Late)?
+    timeout(shared.settings.handshake_timeout(), handshake).await.map_err(|_| HandshakeError::Late)?
 }
 
 /// Opens a session through a third node that reaches both ends.
-async fn take_detour(
+async fn dial_via_relay(
     shared: &Shared,
     node: NodeId,
     nodes: &Addresses,
-) -> Option<Greeted<TlsStream<TlsStream<TcpStream>>>> {
+) -> Option<EstablishedConnection<TlsStream<TlsStream<TcpStream>>>> {
     let (carrier, stream) = relay::find(shared, node, nodes).await?;
-    let greeted = greet(shared, Ok(stream), Dialled { node, is_detour: true }).await.ok()?;
+    let connection = greet(shared, Ok(stream), Dialled { node, is_relayed: true }).await.ok()?;
     let (node, carrier) = (node.0, carrier.0);
     tracing::warn!(code = codes::PEER_DETOUR.id, node, carrier, "connected to a peer through a relay node");
-    Some(greeted)
+    Some(connection)
 }
 
 /// Jitters a delay to between half and all of it.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use engine::limits::PAYLOAD_BYTES_MIN;
-use runtime::transport::frame::{Call, Frame, Kind, Raft, Told};
+use runtime::transport::frame::{Call, CallReply, Frame, Kind, Raft};
 
 /// Bytes that a flow may send in one round.
 const ROUND_BYTES: u64 = 64 << 10;
@@ -39,10 +39,10 @@ impl Flow {
             Some(Kind::Call(Call { hub, partition, ref request, .. })) if !request.is_empty() => {
                 Self::Commands { hub, partition }
             }
-            Some(Kind::Told(Told { ref outcome, .. })) if outcome.len() > PAYLOAD_BYTES_MIN => {
+            Some(Kind::CallReply(CallReply { ref outcome, .. })) if outcome.len() > PAYLOAD_BYTES_MIN => {
                 Self::Downloads
             }
-            Some(Kind::AsksLease(_) | Kind::GrantsLease(_)) => Self::NodeLease,
+            Some(Kind::NodeLeaseRequest(_) | Kind::NodeLeaseGrant(_)) => Self::NodeLease,
             _ => Self::Rest,
         }
     }
@@ -92,7 +92,7 @@ impl Fair {
 #[cfg(test)]
 mod tests {
     use platform::fault::SimEntropy;
-    use runtime::transport::frame::{AsksLease, Work};
+    use runtime::transport::frame::{NodeLeaseRequest, Work};
 
     use super::*;
 
@@ -110,7 +110,7 @@ mod tests {
             queue.push(LONG, Kind::Work(Work::default()).into());
         }
         while queue.pop().is_some() {
-            for short in [of(0, 0), Kind::AsksLease(AsksLease::default()).into()] {
+            for short in [of(0, 0), Kind::NodeLeaseRequest(NodeLeaseRequest::default()).into()] {
                 queue.push(40, short.clone());
                 assert_eq!(queue.pop(), Some((40, short)));
             }
@@ -146,11 +146,13 @@ mod tests {
 
     #[test]
     fn a_small_result_overtakes_large_ones() {
-        let told = |bytes: usize| Frame::from(Kind::Told(Told { call: 1, outcome: vec![0; bytes].into() }));
+        let reply_frame = |bytes: usize| {
+            Frame::from(Kind::CallReply(CallReply { call: 1, outcome: vec![0; bytes].into() }))
+        };
         let mut queue = Fair::default();
         for bytes in [LONG, LONG, 40] {
-            queue.push(bytes, told(bytes));
+            queue.push(bytes, reply_frame(bytes));
         }
-        assert_eq!(queue.pop(), Some((40, told(40))));
+        assert_eq!(queue.pop(), Some((40, reply_frame(40))));
     }
 }

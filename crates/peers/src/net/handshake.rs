@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 use super::table::{Occupied, Place, Table};
 use super::tls;
-use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, PROTOCOL_OLDEST, Verdict, say};
+use super::wire::{HANDSHAKE_BYTES_MAX, Hello, Incoming, PROTOCOL, PROTOCOL_OLDEST, Verdict, write_message};
 use crate::Refusal;
 use crate::identity::{ClusterId, Identity, is_for};
 
@@ -40,7 +40,7 @@ pub(crate) enum HandshakeError {
 
 /// A connection that has completed the handshake.
 #[derive(Debug)]
-pub(super) struct Greeted<S> {
+pub(super) struct EstablishedConnection<S> {
     pub(super) stream: S,
     /// May hold frames already.
     pub(super) incoming: Incoming,
@@ -54,7 +54,7 @@ pub(super) struct Greeted<S> {
 pub(super) struct Dialled {
     pub(super) node: NodeId,
     /// Whether the connection is relayed.
-    pub(super) is_detour: bool,
+    pub(super) is_relayed: bool,
 }
 
 /// This process's side of the handshake.
@@ -74,28 +74,31 @@ impl Own {
         certificate: Option<CertificateDer<'static>>,
         dialled: Option<Dialled>,
         table: &Arc<Table>,
-    ) -> Result<Greeted<S>, HandshakeError> {
-        let mut incoming = Incoming::new(GREETING_BYTES_MAX);
+    ) -> Result<EstablishedConnection<S>, HandshakeError> {
+        let mut incoming = Incoming::new(HANDSHAKE_BYTES_MAX);
         let hello = async {
-            say(&mut stream, &Hello { detour: dialled.is_some_and(|it| it.is_detour), ..self.hello() })
-                .await?;
-            incoming.hear::<Hello>(&mut stream).await
+            write_message(
+                &mut stream,
+                &Hello { is_relayed: dialled.is_some_and(|it| it.is_relayed), ..self.hello() },
+            )
+            .await?;
+            incoming.read_message::<Hello>(&mut stream).await
         };
-        let hello = hello.await.map_err(tls::trouble)?;
+        let hello = hello.await.map_err(tls::classify_error)?;
         if let Err(refusal) = self.check(&hello, certificate.as_ref(), dialled.map(|it| it.node), table) {
             refuse(stream, &refusal).await;
             return Err(HandshakeError::Refused(refusal));
         }
         let peer = Peer { node: NodeId(hello.node), incarnation: hello.incarnation };
-        let is_detour = hello.detour || dialled.is_some_and(|it| it.is_detour);
+        let is_relayed = hello.is_relayed || dialled.is_some_and(|it| it.is_relayed);
         let place = if self.identity.node < peer.node {
-            agreed(&incoming.hear(&mut stream).await.map_err(tls::trouble)?)?;
-            match claim(table, &peer, is_detour).await {
+            agreed(&incoming.read_message(&mut stream).await.map_err(tls::classify_error)?)?;
+            match claim(table, &peer, is_relayed).await {
                 Ok(place) => {
-                    say(&mut stream, &Verdict::default()).await.map_err(tls::trouble)?;
+                    write_message(&mut stream, &Verdict::default()).await.map_err(tls::classify_error)?;
                     place
                 }
-                Err(Occupied::Same(_) | Occupied::Detour(_)) => {
+                Err(Occupied::Same(_) | Occupied::Relayed(_)) => {
                     finish(stream, &Verdict { spare: true, ..Verdict::default() }).await;
                     return Err(HandshakeError::Spare);
                 }
@@ -106,15 +109,15 @@ impl Own {
                 }
             }
         } else {
-            say(&mut stream, &Verdict::default()).await.map_err(tls::trouble)?;
-            agreed(&incoming.hear(&mut stream).await.map_err(tls::trouble)?)?;
-            take(table, &peer, is_detour).await?
+            write_message(&mut stream, &Verdict::default()).await.map_err(tls::classify_error)?;
+            agreed(&incoming.read_message(&mut stream).await.map_err(tls::classify_error)?)?;
+            take(table, &peer, is_relayed).await?
         };
         // Check again: a node expelled during the handshake had no session to close.
         self.check(&hello, certificate.as_ref(), dialled.map(|it| it.node), table)
             .map_err(HandshakeError::Refused)?;
         let name = hello.name.chars().filter(|letter| !letter.is_control()).take(100).collect();
-        Ok(Greeted { stream, incoming, place, name })
+        Ok(EstablishedConnection { stream, incoming, place, name })
     }
 
     /// Refuses a peer whose certificate is from the retired CA, and tells it whether it was removed.
@@ -133,7 +136,10 @@ impl Own {
             ),
         };
         // A node of any release must read on to the verdict.
-        if say(&mut stream, &Hello { protocol_oldest: PROTOCOL_OLDEST, ..self.hello() }).await.is_ok() {
+        if write_message(&mut stream, &Hello { protocol_oldest: PROTOCOL_OLDEST, ..self.hello() })
+            .await
+            .is_ok()
+        {
             refuse(stream, &refusal).await;
         }
         HandshakeError::Refused(refusal)
@@ -148,8 +154,8 @@ impl Own {
             incarnation: self.incarnation,
             version: outlast_proto::VERSION.to_owned(),
             name: self.identity.name.clone(),
-            detour: false,
-            padding: vec![0; GREETING_BYTES_MAX * 3 / 4],
+            is_relayed: false,
+            padding: vec![0; HANDSHAKE_BYTES_MAX * 3 / 4],
         }
     }
 
@@ -243,14 +249,14 @@ fn agreed(verdict: &Verdict) -> Result<(), HandshakeError> {
     if verdict.code.is_empty() {
         return Ok(());
     }
-    Err(HandshakeError::RefusedBy(Refusal::told(&verdict.code, &verdict.text)))
+    Err(HandshakeError::RefusedBy(Refusal::from_peer(&verdict.code, &verdict.text)))
 }
 
 /// Claims the session slot as the choosing side. A direct connection replaces a relayed one.
-async fn claim(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place, Occupied> {
+async fn claim(table: &Arc<Table>, peer: &Peer, is_relayed: bool) -> Result<Place, Occupied> {
     loop {
-        match table.claim(peer, is_detour) {
-            Err(Occupied::Detour(gone)) => {
+        match table.claim(peer, is_relayed) {
+            Err(Occupied::Relayed(gone)) => {
                 table.cut(peer.node);
                 gone.wait().await;
             }
@@ -261,11 +267,11 @@ async fn claim(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place
 
 /// Takes the session slot after the peer chose this connection. The peer has already closed any older session
 /// with the same process.
-async fn take(table: &Arc<Table>, peer: &Peer, is_detour: bool) -> Result<Place, HandshakeError> {
+async fn take(table: &Arc<Table>, peer: &Peer, is_relayed: bool) -> Result<Place, HandshakeError> {
     loop {
-        match table.claim(peer, is_detour) {
+        match table.claim(peer, is_relayed) {
             Ok(place) => return Ok(place),
-            Err(Occupied::Same(gone) | Occupied::Detour(gone)) => {
+            Err(Occupied::Same(gone) | Occupied::Relayed(gone)) => {
                 table.cut(peer.node);
                 gone.wait().await;
             }
@@ -285,9 +291,9 @@ async fn refuse(stream: impl AsyncRead + AsyncWrite + Unpin, refusal: &Refusal) 
 /// connection and lose the message.
 async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin, verdict: &Verdict) {
     let ending = async {
-        say(&mut stream, verdict).await?;
+        write_message(&mut stream, verdict).await?;
         stream.shutdown().await?;
-        let mut incoming = Incoming::new(GREETING_BYTES_MAX);
+        let mut incoming = Incoming::new(HANDSHAKE_BYTES_MAX);
         while incoming.fill(&mut stream).await? > 0 {
             while incoming.take()?.is_some() {}
         }

@@ -11,11 +11,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use super::handshake::{Dialled, Greeted, Own};
+use super::handshake::{Dialled, EstablishedConnection, Own};
 use super::table::Table;
-use super::testing::{Node, Said, World, clock};
+use super::testing::{Node, PeerEvent, World, clock};
 use super::tls;
-use super::wire::{GREETING_BYTES_MAX, Incoming, Relay, Verdict, say};
+use super::wire::{HANDSHAKE_BYTES_MAX, Incoming, Relay, Verdict, write_message};
 
 async fn dial(world: &World, own: u64, to: &Node) -> TlsStream<TcpStream> {
     dial_with(tls::dialling(&world.identity(own), clock()).unwrap(), to).await
@@ -28,11 +28,11 @@ async fn dial_with(config: Arc<ClientConfig>, to: &Node) -> TlsStream<TcpStream>
 }
 
 /// A session whose remote end the test controls.
-async fn session(world: &World, to: &Node) -> Greeted<TlsStream<TcpStream>> {
+async fn session(world: &World, to: &Node) -> EstablishedConnection<TlsStream<TcpStream>> {
     let own = Own { identity: Arc::new(world.identity(2)), incarnation: 5, agreed: Agreed::not_yet() };
     let stream = dial(world, 2, to).await;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
-    own.greet(stream, certificate, Some(Dialled { node: NodeId(1), is_detour: false }), &Table::new())
+    own.greet(stream, certificate, Some(Dialled { node: NodeId(1), is_relayed: false }), &Table::new())
         .await
         .unwrap()
 }
@@ -57,7 +57,7 @@ async fn garbage_instead_of_tls_ends_the_connection() {
         drop(stream.read_to_end(&mut rest).await);
     }
     check_alive(&world, &node).await;
-    assert_eq!(node.heard.events().len(), 1, "only the real one was announced");
+    assert_eq!(node.received.events().len(), 1, "only the real one was announced");
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn garbage_instead_of_a_hello_ends_the_connection() {
         drop(stream.read_to_end(&mut rest).await);
     }
     check_alive(&world, &node).await;
-    assert_eq!(node.heard.events().len(), 1);
+    assert_eq!(node.received.events().len(), 1);
 }
 
 #[tokio::test]
@@ -81,29 +81,32 @@ async fn an_oversized_or_malformed_frame_ends_the_session() {
     let mut too_long = BytesMut::new();
     too_long.put_u32(u32::try_from(FRAME_BYTES_MAX).unwrap() + 1);
     for garbage in [&too_long[..], &[0, 0, 0, 2, 0x0a, 0xff]] {
-        let mut greeted = session(&world, &node).await;
-        greeted.stream.write_all(garbage).await.unwrap();
-        greeted.stream.flush().await.unwrap();
+        let mut connection = session(&world, &node).await;
+        connection.stream.write_all(garbage).await.unwrap();
+        connection.stream.flush().await.unwrap();
         let mut rest = Vec::new();
-        drop(greeted.stream.read_to_end(&mut rest).await);
+        drop(connection.stream.read_to_end(&mut rest).await);
     }
     check_alive(&world, &node).await;
-    let events = node.heard.events();
+    let events = node.received.events();
     assert_eq!(events.len(), 5, "{events:?}");
-    assert!(matches!(events[..4], [Said::Connected(_), Said::Lost(_), Said::Connected(_), Said::Lost(_)]));
+    assert!(matches!(
+        events[..4],
+        [PeerEvent::Connected(_), PeerEvent::Lost(_), PeerEvent::Connected(_), PeerEvent::Lost(_)]
+    ));
 }
 
 #[tokio::test]
 async fn a_frame_of_a_later_version_is_ignored() {
     let world = World::new();
     let node = world.node(1, 11).await;
-    let mut greeted = session(&world, &node).await;
+    let mut connection = session(&world, &node).await;
     // A one-byte field 99, followed by a `CatalogMoved` frame with index 5.
     let bytes = [0, 0, 0, 4, 0x9a, 0x06, 1, 0, 0, 0, 0, 4, 0x72, 2, 0x08, 5];
-    greeted.stream.write_all(&bytes).await.unwrap();
-    greeted.stream.flush().await.unwrap();
-    let all = node.heard.until(|all| all.len() >= 2).await;
-    assert!(matches!(all[1], Said::Heard(NodeId(2), _)), "{all:?}");
+    connection.stream.write_all(&bytes).await.unwrap();
+    connection.stream.flush().await.unwrap();
+    let all = node.received.until(|all| all.len() >= 2).await;
+    assert!(matches!(all[1], PeerEvent::Received(NodeId(2), _)), "{all:?}");
 }
 
 #[tokio::test]
@@ -123,29 +126,32 @@ async fn only_nodes_are_relayed_and_only_to_a_connected_peer() {
     let (node, other) = (world.node(1, 11).await, world.node(2, 22).await);
     node.know(&[(2, other.address), (4, other.address)]);
     node.connected(&other.peer, 1).await;
-    let mine = tls::detours(&tls::dialling(&world.identity(3), clock()).unwrap());
-    let nobody = ClientConfig::builder_with_provider(Arc::clone(mine.crypto_provider()))
+    let mine = tls::relay_config(&tls::dialling(&world.identity(3), clock()).unwrap());
+    let anonymous = ClientConfig::builder_with_provider(Arc::clone(mine.crypto_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .with_root_certificates(rustls::RootCertStore::empty())
         .with_no_client_auth();
-    let mut stranger = (*mine).clone();
-    stranger.client_auth_cert_resolver = nobody.client_auth_cert_resolver;
+    let mut foreign = (*mine).clone();
+    foreign.client_auth_cert_resolver = anonymous.client_auth_cert_resolver;
     for (config, wanted, code) in [
         (Arc::clone(&mine), 2, Some("")),
         (Arc::clone(&mine), 4, Some("OL-5001")),
         (Arc::clone(&mine), 1, Some("OL-5001")),
-        (Arc::new(stranger), 2, None),
+        (Arc::new(foreign), 2, None),
     ] {
         let mut stream = dial_with(config, &node).await;
-        drop(say(&mut stream, &Relay { node: wanted }).await);
-        let verdict = Incoming::new(GREETING_BYTES_MAX).hear::<Verdict>(&mut stream).await;
+        drop(write_message(&mut stream, &Relay { node: wanted }).await);
+        let verdict = Incoming::new(HANDSHAKE_BYTES_MAX).read_message::<Verdict>(&mut stream).await;
         assert_eq!(verdict.ok().map(|verdict| verdict.code).as_deref(), code, "to node {wanted}");
     }
     node.sessions.expel(NodeId(3));
     let mut stream = dial_with(mine, &node).await;
-    drop(say(&mut stream, &Relay { node: 2 }).await);
-    assert!(Incoming::new(GREETING_BYTES_MAX).hear::<Verdict>(&mut stream).await.is_err(), "it is removed");
+    drop(write_message(&mut stream, &Relay { node: 2 }).await);
+    assert!(
+        Incoming::new(HANDSHAKE_BYTES_MAX).read_message::<Verdict>(&mut stream).await.is_err(),
+        "it is removed"
+    );
     check_alive(&world, &node).await;
 }
 

@@ -48,16 +48,16 @@ pub(super) enum Phase {
 struct Queue {
     frames: Fair,
     bytes: usize,
-    room: Capacity,
+    capacity: Capacity,
 }
 
 impl Queue {
-    fn new(room: Capacity) -> Self {
-        Self { frames: Fair::default(), bytes: 0, room }
+    fn new(capacity: Capacity) -> Self {
+        Self { frames: Fair::default(), bytes: 0, capacity }
     }
 
     fn push(&mut self, bytes: usize, frame: Frame) -> bool {
-        let fits = self.bytes + bytes <= self.room.bytes && self.frames.len() < self.room.frames;
+        let fits = self.bytes + bytes <= self.capacity.bytes && self.frames.len() < self.capacity.frames;
         if fits || self.frames.is_empty() {
             self.bytes += bytes;
             self.frames.push(bytes, frame);

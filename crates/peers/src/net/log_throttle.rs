@@ -19,7 +19,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(60);
 const REMEMBERED_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum About {
+enum ThrottleKey {
     Node(NodeId),
     Address(IpAddr),
 }
@@ -27,56 +27,56 @@ enum About {
 /// When each error was last logged, by peer or address.
 #[derive(Debug)]
 pub(super) struct LogThrottle {
-    said: Mutex<BTreeMap<About, (&'static str, Duration)>>,
+    logged: Mutex<BTreeMap<ThrottleKey, (&'static str, Duration)>>,
     clock: Arc<dyn Clock>,
 }
 
 impl LogThrottle {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { said: Mutex::default(), clock }
+        Self { logged: Mutex::default(), clock }
     }
 
     /// Logs a failed outbound connection.
-    pub(super) fn tell_dialled(&self, node: NodeId, address: &str, trouble: &HandshakeError) {
-        let Some((code, why)) = told(trouble) else { return };
-        if self.is_new(About::Node(node), code) {
+    pub(super) fn log_outbound(&self, node: NodeId, address: &str, error: &HandshakeError) {
+        let Some((code, why)) = describe(error) else { return };
+        if self.is_new(ThrottleKey::Node(node), code) {
             let node = node.0;
             tracing::warn!(code = code.id, node, address, why, "cannot establish a peer session");
         }
     }
 
     /// Logs a rejected inbound connection.
-    pub(super) fn tell_heard(&self, from: IpAddr, trouble: &HandshakeError) {
+    pub(super) fn log_inbound(&self, from: IpAddr, error: &HandshakeError) {
         // Connections that merely open and close are not worth logging.
-        let (HandshakeError::Refused(_) | HandshakeError::RefusedBy(_)) = trouble else { return };
-        let Some((code, why)) = told(trouble) else { return };
-        if self.is_new(About::Address(from), code) {
+        let (HandshakeError::Refused(_) | HandshakeError::RefusedBy(_)) = error else { return };
+        let Some((code, why)) = describe(error) else { return };
+        if self.is_new(ThrottleKey::Address(from), code) {
             tracing::warn!(code = code.id, %from, why, "peer handshake failed");
         }
     }
 
     /// Resets a node's throttle, so that its next error is logged at once.
     pub(super) fn forget(&self, node: NodeId) {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner).remove(&About::Node(node));
+        self.logged.lock().unwrap_or_else(PoisonError::into_inner).remove(&ThrottleKey::Node(node));
     }
 
-    fn is_new(&self, about: About, code: &'static Code) -> bool {
+    fn is_new(&self, about: ThrottleKey, code: &'static Code) -> bool {
         let now = self.clock.monotonic();
-        let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-        if said.get(&about).is_some_and(|(last, at)| *last == code.id && now < *at + AGAIN_AFTER) {
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged.get(&about).is_some_and(|(last, at)| *last == code.id && now < *at + AGAIN_AFTER) {
             return false;
         }
-        if said.len() >= REMEMBERED_MAX {
-            said.clear();
+        if logged.len() >= REMEMBERED_MAX {
+            logged.clear();
         }
-        said.insert(about, (code.id, now));
+        logged.insert(about, (code.id, now));
         true
     }
 }
 
 /// The error code and message; `None` for an expected outcome.
-fn told(trouble: &HandshakeError) -> Option<(&'static Code, String)> {
-    match trouble {
+fn describe(cause: &HandshakeError) -> Option<(&'static Code, String)> {
+    match cause {
         HandshakeError::Spare => None,
         HandshakeError::Refused(refusal) => Some((refusal.code, refusal.text.clone())),
         HandshakeError::RefusedBy(refusal) => {
@@ -97,11 +97,11 @@ mod tests {
     fn a_repeated_error_is_logged_once_a_minute_and_a_new_one_at_once() {
         let clock = Arc::new(SimClock::new(Duration::ZERO));
         let quiet = LogThrottle::new(clock.clone());
-        let about = || About::Node(NodeId(2));
+        let about = || ThrottleKey::Node(NodeId(2));
         assert!(quiet.is_new(about(), &codes::PEER_UNREACHABLE));
         assert!(!quiet.is_new(about(), &codes::PEER_UNREACHABLE));
         assert!(quiet.is_new(about(), &codes::PEER_CLOCK));
-        assert!(quiet.is_new(About::Node(NodeId(3)), &codes::PEER_CLOCK));
+        assert!(quiet.is_new(ThrottleKey::Node(NodeId(3)), &codes::PEER_CLOCK));
         clock.advance(AGAIN_AFTER);
         assert!(quiet.is_new(about(), &codes::PEER_CLOCK));
         quiet.forget(NodeId(2));

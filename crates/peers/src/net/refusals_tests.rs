@@ -14,7 +14,7 @@ use super::handshake::{Dialled, HandshakeError, Own};
 use super::table::{Place, Table};
 use super::testing::{NOW, World, clock};
 use super::tls;
-use super::wire::{GREETING_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, say};
+use super::wire::{HANDSHAKE_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, write_message};
 use crate::identity::{ClusterId, Identity};
 
 fn own(identity: Identity, incarnation: u64) -> Own {
@@ -51,14 +51,14 @@ async fn meet(
     let near_shown = shown(near.get_ref().1.peer_certificates());
     let far_shown = shown(far.get_ref().1.peer_certificates());
     let (near, far) = tokio::join!(
-        dialler.greet(near, near_shown, Some(Dialled { node: wanted, is_detour: false }), theirs),
+        dialler.greet(near, near_shown, Some(Dialled { node: wanted, is_relayed: false }), theirs),
         listener.greet(far, far_shown, None, ours)
     );
-    (near.map(|greeted| greeted.place), far.map(|greeted| greeted.place))
+    (near.map(|connection| connection.place), far.map(|connection| connection.place))
 }
 
-fn refused(trouble: &Result<Place, HandshakeError>) -> &'static Code {
-    match trouble {
+fn refused(result: &Result<Place, HandshakeError>) -> &'static Code {
+    match result {
         Err(HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal)) => refusal.code,
         other => panic!("not refused: {other:?}"),
     }
@@ -75,11 +75,11 @@ async fn check_refused(dialler: &Own, listener: &Own, wanted: u64, code: &Code) 
 #[tokio::test]
 async fn a_node_of_another_cluster_is_refused() {
     let world = World::new();
-    let mut stranger = world.identity(2);
-    stranger.cluster = ClusterId([8; 16]);
-    let (stranger, node) = (own(stranger, 1), own(world.identity(1), 1));
-    check_refused(&stranger, &node, 1, &codes::PEER_OTHER_CLUSTER).await;
-    check_refused(&node, &stranger, 2, &codes::PEER_OTHER_CLUSTER).await;
+    let mut foreign = world.identity(2);
+    foreign.cluster = ClusterId([8; 16]);
+    let (foreign, node) = (own(foreign, 1), own(world.identity(1), 1));
+    check_refused(&foreign, &node, 1, &codes::PEER_OTHER_CLUSTER).await;
+    check_refused(&node, &foreign, 2, &codes::PEER_OTHER_CLUSTER).await;
 }
 
 #[tokio::test]
@@ -113,7 +113,7 @@ async fn a_duplicate_node_identity_is_refused_by_a_peer_that_sees_both_processes
         assert_eq!((refused(&near), refused(&far)), (&codes::PEER_TWICE, &codes::PEER_TWICE));
         drop(held);
         let (near, far) = meet((&second, &seconds), (&node, &table), NodeId(here)).await;
-        assert!(near.is_ok() && far.is_ok(), "once the first is gone, the second is welcome");
+        assert!(near.is_ok() && far.is_ok(), "once the first is gone, the second is accepted");
         table.refuse(table.peers().into_iter().collect());
         drop((near, far));
         let (near, far) = meet((&second, &seconds), (&node, &table), NodeId(here)).await;
@@ -148,19 +148,19 @@ async fn verdict_on(node: &Own, other: &Own, protocol: u32) -> (Verdict, Result<
     let (mut near, far) = tls(other, node).await;
     let certificate = shown(far.get_ref().1.peer_certificates());
     let table = Table::new();
-    let says = async {
+    let send_hello = async {
         let (cluster, node) = (other.identity.cluster.0.to_vec(), other.identity.node.0);
         let hello = Hello { protocol, protocol_oldest: protocol, cluster, node, ..Hello::default() };
-        say(&mut near, &hello).await.unwrap();
-        say(&mut near, &Verdict::default()).await.unwrap();
-        let mut incoming = Incoming::new(GREETING_BYTES_MAX);
-        let _theirs: Hello = incoming.hear(&mut near).await.unwrap();
-        let verdict: Verdict = incoming.hear(&mut near).await.unwrap();
+        write_message(&mut near, &hello).await.unwrap();
+        write_message(&mut near, &Verdict::default()).await.unwrap();
+        let mut incoming = Incoming::new(HANDSHAKE_BYTES_MAX);
+        let _theirs: Hello = incoming.read_message(&mut near).await.unwrap();
+        let verdict: Verdict = incoming.read_message(&mut near).await.unwrap();
         drop(near);
         verdict
     };
-    let (verdict, found) = tokio::join!(says, node.greet(far, certificate, None, &table));
-    (verdict, found.map(|greeted| greeted.place))
+    let (verdict, found) = tokio::join!(send_hello, node.greet(far, certificate, None, &table));
+    (verdict, found.map(|connection| connection.place))
 }
 
 #[tokio::test]
@@ -198,10 +198,13 @@ async fn check_tls(dialler: &Own, listener: &Own, late: Duration, code: &Code) {
     let connector = TlsConnector::from(tls::dialling(&dialler.identity, late_clock).unwrap());
     let acceptor = TlsAcceptor::from(tls::listening(&listener.identity, clock()).unwrap());
     let near = async {
-        let mut stream = connector.connect(tls::any_name(), near).await.map_err(tls::trouble)?;
-        Incoming::new(GREETING_BYTES_MAX).hear::<Hello>(&mut stream).await.map_err(tls::trouble)
+        let mut stream = connector.connect(tls::any_name(), near).await.map_err(tls::classify_error)?;
+        Incoming::new(HANDSHAKE_BYTES_MAX)
+            .read_message::<Hello>(&mut stream)
+            .await
+            .map_err(tls::classify_error)
     };
-    let far = async { acceptor.accept(far).await.map_err(tls::trouble) };
+    let far = async { acceptor.accept(far).await.map_err(tls::classify_error) };
     let (near, far) = tokio::join!(near, far);
     for found in [near.map(drop), far.map(drop)] {
         match found {
@@ -216,9 +219,9 @@ async fn check_tls(dialler: &Own, listener: &Own, late: Duration, code: &Code) {
 #[tokio::test]
 async fn a_node_of_another_ca_is_refused() {
     let (world, other) = (World::new(), World::new());
-    let (node, stranger) = (own(world.identity(1), 1), own(other.identity(2), 1));
-    check_tls(&node, &stranger, NOW, &codes::PEER_NOT_TRUSTED).await;
-    check_tls(&stranger, &node, NOW, &codes::PEER_NOT_TRUSTED).await;
+    let (node, foreign) = (own(world.identity(1), 1), own(other.identity(2), 1));
+    check_tls(&node, &foreign, NOW, &codes::PEER_NOT_TRUSTED).await;
+    check_tls(&foreign, &node, NOW, &codes::PEER_NOT_TRUSTED).await;
 }
 
 #[tokio::test]
@@ -234,17 +237,18 @@ async fn a_clock_that_is_weeks_off_is_reported() {
 fn an_expired_certificate_is_distinguished_from_a_clock_that_is_behind() {
     use rustls::pki_types::UnixTime;
     use rustls::{AlertDescription, CertificateError, Error};
-    let told = |error: Error| match tls::trouble(std::io::Error::new(std::io::ErrorKind::InvalidData, error))
-    {
-        HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal) => refusal.text,
-        other => panic!("not refused: {other:?}"),
-    };
+    let classify =
+        |error: Error| match tls::classify_error(std::io::Error::new(std::io::ErrorKind::InvalidData, error))
+        {
+            HandshakeError::Refused(refusal) | HandshakeError::RefusedBy(refusal) => refusal.text,
+            other => panic!("not refused: {other:?}"),
+        };
     let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let expired = CertificateError::ExpiredContext { time: at(90_000), not_after: at(86_400) };
-    let expired = told(Error::InvalidCertificate(expired));
+    let expired = classify(Error::InvalidCertificate(expired));
     assert!(expired.contains("peer's certificate has expired (1970-01-02T00:00:00.000Z)"), "{expired}");
     let early = CertificateError::NotValidYetContext { time: at(1), not_before: at(2) };
-    assert!(told(Error::InvalidCertificate(early)).contains("check the clocks"));
-    let own = told(Error::AlertReceived(AlertDescription::CertificateExpired));
+    assert!(classify(Error::InvalidCertificate(early)).contains("check the clocks"));
+    let own = classify(Error::AlertReceived(AlertDescription::CertificateExpired));
     assert!(own.contains("cluster/node.pem"), "{own}");
 }

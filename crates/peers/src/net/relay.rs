@@ -16,14 +16,14 @@ use tokio_rustls::{client, server};
 use super::handshake::HandshakeError;
 use super::sessions::{Addresses, Shared};
 use super::tls;
-use super::wire::{GREETING_BYTES_MAX, Incoming, Relay, Verdict, say};
+use super::wire::{HANDSHAKE_BYTES_MAX, Incoming, Relay, Verdict, write_message};
 use crate::Refusal;
 use crate::identity::is_for;
 
 /// Relay candidates per attempt. In a larger cluster the next attempt tries others.
 const ASKED_MAX: usize = 3;
 /// Maximum connections that one node relays at once.
-pub(super) const CARRIED_MAX: usize = 256;
+pub(super) const RELAYED_MAX: usize = 256;
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Returns a relayed connection and its relay; `None` if no candidate can reach the node.
@@ -40,8 +40,8 @@ pub(super) async fn find(
     }
     for other in others.into_iter().take(ASKED_MAX) {
         let Some(address) = addresses.get(&other) else { continue };
-        let asking = timeout(shared.settings.silence_max, ask(shared, address, node));
-        if let Ok(Ok(stream)) = asking.await {
+        let request = timeout(shared.settings.silence_max, ask(shared, address, node));
+        if let Ok(Ok(stream)) = request.await {
             return Some((other, stream));
         }
     }
@@ -54,19 +54,20 @@ async fn ask(
     node: NodeId,
 ) -> Result<client::TlsStream<TcpStream>, HandshakeError> {
     let stream = shared.way.connect(address).await.map_err(HandshakeError::Broken)?;
-    let connector = tokio_rustls::TlsConnector::from(shared.detours.clone());
-    let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
-    say(&mut stream, &Relay { node: node.0 }).await.map_err(tls::trouble)?;
+    let connector = tokio_rustls::TlsConnector::from(shared.relay_tls.clone());
+    let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::classify_error)?;
+    write_message(&mut stream, &Relay { node: node.0 }).await.map_err(tls::classify_error)?;
     // The target waits for this side to send first, so no data follows the verdict yet.
-    let verdict: Verdict = Incoming::new(GREETING_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)?;
+    let verdict: Verdict =
+        Incoming::new(HANDSHAKE_BYTES_MAX).read_message(&mut stream).await.map_err(tls::classify_error)?;
     match verdict.code.is_empty() {
         true => Ok(stream),
-        false => Err(HandshakeError::RefusedBy(Refusal::told(&verdict.code, &verdict.text))),
+        false => Err(HandshakeError::RefusedBy(Refusal::from_peer(&verdict.code, &verdict.text))),
     }
 }
 
 /// Relays a peer's connection until it ends, provided that this node has a direct session with the target.
-pub(super) async fn carry(
+pub(super) async fn forward_connection(
     shared: &Shared,
     mut stream: server::TlsStream<TcpStream>,
     addresses: &Addresses,
@@ -77,9 +78,9 @@ pub(super) async fn carry(
         let text = format!("node {node} was removed from the cluster");
         return Err(HandshakeError::Refused(Refusal::new(&codes::PEER_REMOVED, text)));
     }
-    let patience = shared.settings.greeting_max();
+    let wait_max = shared.settings.handshake_timeout();
     let connecting = async {
-        let wanted: Relay = Incoming::new(GREETING_BYTES_MAX).hear(&mut stream).await?;
+        let wanted: Relay = Incoming::new(HANDSHAKE_BYTES_MAX).read_message(&mut stream).await?;
         let node = NodeId(wanted.node);
         let address = addresses.get(&node).filter(|_| shared.table.straight().contains(&node));
         let Some(address) = address else {
@@ -87,21 +88,23 @@ pub(super) async fn carry(
         };
         io::Result::Ok(shared.way.connect(address).await.map_err(|error| error.to_string()))
     };
-    let connected =
-        timeout(patience, connecting).await.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
+    let connected = timeout(wait_max, connecting)
+        .await
+        .map_err(|_| HandshakeError::Late)?
+        .map_err(tls::classify_error)?;
     let verdict = match &connected {
         Ok(_) => Verdict::default(),
         Err(text) => {
             Verdict { code: codes::PEER_UNREACHABLE.id.to_owned(), text: text.clone(), spare: false }
         }
     };
-    let told = timeout(patience, say(&mut stream, &verdict)).await;
-    told.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
+    let sent = timeout(wait_max, write_message(&mut stream, &verdict)).await;
+    sent.map_err(|_| HandshakeError::Late)?.map_err(tls::classify_error)?;
     let Ok(far) = connected else { return Ok(()) };
     let (near_reads, near_writes) = tokio::io::split(stream);
     let (far_reads, far_writes) = far.into_split();
-    let there = pass(near_reads, far_writes, patience);
-    let back = pass(far_reads, near_writes, patience);
+    let there = pass(near_reads, far_writes, wait_max);
+    let back = pass(far_reads, near_writes, wait_max);
     // However it ends, both ends notice.
     drop(tokio::try_join!(there, back));
     Ok(())

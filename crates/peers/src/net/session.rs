@@ -16,17 +16,17 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 
-use super::handshake::Greeted;
+use super::handshake::EstablishedConnection;
 use super::lanes::{Lanes, Phase};
 use super::table::Place;
-use super::wire::{Incoming, put_sign_of_life};
+use super::wire::{Incoming, put_keepalive};
 
 /// Keepalives per failure timeout.
 const BEATS: u32 = 4;
 /// The write timeout for a live peer that does not read, in multiples of the failure timeout.
 const STALLED: u32 = 5;
 /// A buffer that has grown beyond this for a large frame is freed.
-const BUFFER_KEPT_MAX: usize = 1 << 20;
+const BUFFER_RETAINED_MAX: usize = 1 << 20;
 /// Yield after this many bytes. A thread that encrypts does not poll the node's other sockets, and the runtime would
 /// let it run for megabytes.
 const LONG_BYTES: usize = 32 << 10;
@@ -36,7 +36,7 @@ const PIECE_BYTES: usize = 2 * LONG_BYTES - 128;
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Why {
+pub(super) enum CloseReason {
     /// Nothing was received within the timeout.
     #[error("nothing received for {0:?}")]
     Silent(Duration),
@@ -54,44 +54,44 @@ pub(super) enum Why {
     Broken(#[from] io::Error),
     /// A frame cannot be read.
     #[error("malformed frame: {0}")]
-    Nonsense(#[from] prost::DecodeError),
+    Malformed(#[from] prost::DecodeError),
 }
 
 /// Announces the session's loss on drop, before its table entry is released.
 struct Announced<'a> {
-    hears: &'a dyn FrameHandler,
+    handler: &'a dyn FrameHandler,
     place: Place,
 }
 
 impl Drop for Announced<'_> {
     fn drop(&mut self) {
-        self.hears.lost(self.place.peer.clone());
+        self.handler.lost(self.place.peer.clone());
     }
 }
 
 /// Runs a session to its end.
 pub(super) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
-    greeted: Greeted<S>,
-    hears: Arc<dyn FrameHandler>,
+    connection: EstablishedConnection<S>,
+    handler: Arc<dyn FrameHandler>,
     silence_max: Duration,
-) -> Why {
-    let Greeted { stream, mut incoming, place, name: _ } = greeted;
+) -> CloseReason {
+    let EstablishedConnection { stream, mut incoming, place, name: _ } = connection;
     incoming.set_bytes_max(FRAME_BYTES_MAX);
     let lanes = Arc::clone(&place.lanes);
     let peer = place.peer.clone();
-    hears.connected(peer.clone());
-    let announced = Announced { hears: &*hears, place };
+    handler.connected(peer.clone());
+    let announced = Announced { handler: &*handler, place };
     let (reading, writing) = tokio::io::split(stream);
     // The writer task ends with this one.
-    let mut talking = JoinSet::new();
-    talking.spawn(talk(writing, Arc::clone(&lanes), silence_max));
+    let mut writer_task = JoinSet::new();
+    writer_task.spawn(talk(writing, Arc::clone(&lanes), silence_max));
     let why = tokio::select! {
         biased;
-        () = lanes.cut() => Why::Closed,
-        Some(Ok(why)) = talking.join_next() => why,
-        why = listen(reading, incoming, &*hears, &peer, silence_max) => why,
+        () = lanes.cut() => CloseReason::Closed,
+        Some(Ok(why)) = writer_task.join_next() => why,
+        why = listen(reading, incoming, &*handler, &peer, silence_max) => why,
     };
-    talking.shutdown().await;
+    writer_task.shutdown().await;
     drop(announced);
     why
 }
@@ -99,20 +99,20 @@ pub(super) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
 async fn listen<S: AsyncRead>(
     mut reading: ReadHalf<S>,
     mut incoming: Incoming,
-    hears: &dyn FrameHandler,
+    handler: &dyn FrameHandler,
     peer: &Peer,
     silence_max: Duration,
-) -> Why {
+) -> CloseReason {
     let mut read = 0;
     loop {
-        if let Err(why) = hear_all(&mut incoming, hears, peer) {
+        if let Err(why) = receive_all(&mut incoming, handler, peer) {
             return why;
         }
         match timeout(silence_max, incoming.fill(&mut reading)).await {
-            Ok(Ok(0)) => return Why::Ended,
+            Ok(Ok(0)) => return CloseReason::Ended,
             Ok(Ok(bytes)) => read += bytes,
-            Ok(Err(error)) => return Why::Broken(error),
-            Err(_) => return Why::Silent(silence_max),
+            Ok(Err(error)) => return CloseReason::Broken(error),
+            Err(_) => return CloseReason::Silent(silence_max),
         }
         if read >= 2 * LONG_BYTES {
             read = 0;
@@ -121,26 +121,30 @@ async fn listen<S: AsyncRead>(
     }
 }
 
-fn hear_all(incoming: &mut Incoming, hears: &dyn FrameHandler, peer: &Peer) -> Result<(), Why> {
+fn receive_all(incoming: &mut Incoming, handler: &dyn FrameHandler, peer: &Peer) -> Result<(), CloseReason> {
     // Many partitions send small frames together; wake their runner only once.
-    let _gathering = BatchGuard::begin();
+    let _batch = BatchGuard::begin();
     while let Some(bytes) = incoming.take()? {
         let frame = Frame::decode(bytes)?;
         // Skip keepalives and frames from a later version.
         if frame.kind.is_some() {
-            hears.heard(peer.node, frame);
+            handler.on_frame(peer.node, frame);
         }
     }
     Ok(())
 }
 
-async fn talk<S: AsyncWrite>(mut writing: WriteHalf<S>, lanes: Arc<Lanes>, silence_max: Duration) -> Why {
+async fn talk<S: AsyncWrite>(
+    mut writing: WriteHalf<S>,
+    lanes: Arc<Lanes>,
+    silence_max: Duration,
+) -> CloseReason {
     let mut batch = BytesMut::new();
     loop {
         let phase = match timeout(silence_max / BEATS, lanes.next(&mut batch)).await {
             Ok(phase) => phase,
             Err(_) => {
-                put_sign_of_life(&mut batch);
+                put_keepalive(&mut batch);
                 Phase::Open
             }
         };
@@ -150,10 +154,10 @@ async fn talk<S: AsyncWrite>(mut writing: WriteHalf<S>, lanes: Arc<Lanes>, silen
         if phase != Phase::Open {
             // The connection closes anyway, so the TLS shutdown is best effort.
             drop(timeout(silence_max, writing.shutdown()).await);
-            return Why::Closed;
+            return CloseReason::Closed;
         }
         batch.clear();
-        if batch.capacity() > BUFFER_KEPT_MAX {
+        if batch.capacity() > BUFFER_RETAINED_MAX {
             batch = BytesMut::new();
         }
     }
@@ -164,13 +168,13 @@ async fn write<S: AsyncWrite>(
     writing: &mut WriteHalf<S>,
     mut rest: &[u8],
     stalled_max: Duration,
-) -> Result<(), Why> {
-    let stalled = |_| Why::Stalled(stalled_max);
+) -> Result<(), CloseReason> {
+    let stalled = |_| CloseReason::Stalled(stalled_max);
     while !rest.is_empty() {
         let piece = rest.get(..PIECE_BYTES).unwrap_or(rest);
         let written = timeout(stalled_max, writing.write(piece)).await.map_err(stalled)??;
         if written == 0 {
-            return Err(Why::Ended);
+            return Err(CloseReason::Ended);
         }
         rest = rest.get(written..).unwrap_or_default();
         if written >= LONG_BYTES {
@@ -215,14 +219,14 @@ mod tests {
         const GROUPS: u32 = 300;
         let (lanes, writes) = (Arc::new(Lanes::new()), Writes::default());
         let (_, writing) = tokio::io::split(tokio::io::join(tokio::io::empty(), writes.clone()));
-        let talking = tokio::spawn(talk(writing, Arc::clone(&lanes), Duration::from_secs(3_600)));
+        let writer_task = tokio::spawn(talk(writing, Arc::clone(&lanes), Duration::from_secs(3_600)));
         yield_now().await;
         for partition in 0..GROUPS {
             let beat = Raft { partition, bytes: vec![7; 32].into(), ..Raft::default() };
             assert!(lanes.push(Lane::Urgent, Kind::Raft(beat).into()));
         }
         lanes.advance(Phase::Draining);
-        assert!(matches!(talking.await.unwrap(), Why::Closed));
+        assert!(matches!(writer_task.await.unwrap(), CloseReason::Closed));
         let written = writes.0.lock().unwrap().clone();
         assert_eq!(written.len(), 1);
         let mut incoming = Incoming::new(FRAME_BYTES_MAX);

@@ -24,7 +24,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::connector::Connector;
 use super::dialler;
-use super::handshake::{Greeted, HandshakeError, Own};
+use super::handshake::{EstablishedConnection, HandshakeError, Own};
 use super::log_throttle::LogThrottle;
 use super::relay;
 use super::table::Table;
@@ -34,11 +34,11 @@ use crate::identity::admission::Joins;
 use crate::identity::{Identity, Unusable};
 
 /// Maximum concurrent unauthenticated connections. Further ones wait in the listen backlog.
-const STRANGERS_MAX: usize = 128;
+const UNAUTHENTICATED_MAX: usize = 128;
 /// The limit per address. Further ones are closed at once, so that one address cannot lock out all nodes.
-const STRANGERS_OF_ONE_MAX: usize = 32;
+const UNAUTHENTICATED_PER_ADDRESS_MAX: usize = 32;
 /// A handshake takes a few round trips and two signatures per side.
-const GREETING: u32 = 2;
+const HANDSHAKE_TIMEOUT_FACTOR: u32 = 2;
 
 /// The address of each known node, `HOST:PORT`.
 pub(super) type Addresses = BTreeMap<NodeId, String>;
@@ -52,8 +52,8 @@ pub struct Settings {
 
 impl Settings {
     /// The handshake timeout.
-    pub(super) fn greeting_max(self) -> Duration {
-        self.silence_max * GREETING
+    pub(super) fn handshake_timeout(self) -> Duration {
+        self.silence_max * HANDSHAKE_TIMEOUT_FACTOR
     }
 }
 
@@ -71,7 +71,7 @@ pub struct Start {
     /// Accepts inbound peer connections.
     pub listener: TcpListener,
     /// Handles session events and incoming frames.
-    pub hears: Arc<dyn FrameHandler>,
+    pub handler: Arc<dyn FrameHandler>,
     pub settings: Settings,
     /// Opens outbound connections.
     pub way: Connector,
@@ -88,14 +88,14 @@ pub struct Start {
 pub(super) struct Shared {
     pub(super) own: Own,
     pub(super) table: Arc<Table>,
-    pub(super) hears: Arc<dyn FrameHandler>,
+    pub(super) handler: Arc<dyn FrameHandler>,
     pub(super) settings: Settings,
     pub(super) way: Connector,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) dialling: Arc<ClientConfig>,
     /// TLS configuration for dialling a relay.
-    pub(super) detours: Arc<ClientConfig>,
+    pub(super) relay_tls: Arc<ClientConfig>,
     /// One permit per connection that this node relays.
     carried: Semaphore,
     listening: Arc<ServerConfig>,
@@ -123,7 +123,7 @@ impl Sessions {
             agreed,
             expelled,
             listener,
-            hears,
+            handler,
             settings,
             way,
             joins,
@@ -132,15 +132,15 @@ impl Sessions {
         } = start;
         let dialling = tls::dialling(&identity, Arc::clone(&clock))?;
         let shared = Arc::new(Shared {
-            detours: tls::detours(&dialling),
+            relay_tls: tls::relay_config(&dialling),
             dialling,
-            carried: Semaphore::new(relay::CARRIED_MAX),
+            carried: Semaphore::new(relay::RELAYED_MAX),
             listening: tls::listening(&identity, Arc::clone(&clock))?,
             retired: identity.retired.as_ref().and_then(|old| tls::listening(old, Arc::clone(&clock)).ok()),
             own: Own { identity, incarnation, agreed },
             table: Table::new(),
             joins,
-            hears,
+            handler,
             settings,
             way,
             quiet: LogThrottle::new(Arc::clone(&clock)),
@@ -150,14 +150,14 @@ impl Sessions {
         expelled.into_iter().for_each(|node| shared.table.expel(node));
         let known = watch::Sender::new(Addresses::new());
         let stopping = watch::Sender::new(false);
-        let keeper = Supervisor {
+        let supervisor = Supervisor {
             shared: Arc::clone(&shared),
             known: known.subscribe(),
             diallers: BTreeMap::new(),
             tasks: JoinSet::new(),
         };
-        let keeping = tokio::spawn(keeper.run(listener, stopping.subscribe()));
-        Ok(Arc::new(Self { shared, known, stopping, keeping: Mutex::new(Some(keeping)) }))
+        let supervisor_task = tokio::spawn(supervisor.run(listener, stopping.subscribe()));
+        Ok(Arc::new(Self { shared, known, stopping, keeping: Mutex::new(Some(supervisor_task)) }))
     }
 
     /// Replaces the list of nodes and their `HOST:PORT` addresses, which may include this node. Closes sessions with
@@ -185,10 +185,10 @@ impl Sessions {
     /// announced.
     pub async fn stop(&self) {
         self.stopping.send_replace(true);
-        let keeping = self.keeping.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(keeping) = keeping {
+        let supervisor_task = self.keeping.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(supervisor_task) = supervisor_task {
             // The task exits on its own, and a panic has already been reported.
-            drop(keeping.await);
+            drop(supervisor_task.await);
         }
     }
 }
@@ -221,8 +221,8 @@ struct Supervisor {
 
 impl Supervisor {
     async fn run(mut self, listener: TcpListener, mut stopping: watch::Receiver<bool>) {
-        let strangers = Arc::new(Semaphore::new(STRANGERS_MAX));
-        let newcomers = Arc::new(UnauthenticatedConnections::default());
+        let strangers = Arc::new(Semaphore::new(UNAUTHENTICATED_MAX));
+        let unauthenticated = Arc::new(UnauthenticatedConnections::default());
         self.know();
         loop {
             tokio::select! {
@@ -238,16 +238,16 @@ impl Supervisor {
                 }
                 (stream, permit) = accept(&listener, &strangers, Callers::Peers) => {
                     let Ok(from) = stream.peer_addr() else { continue };
-                    let Some(newcomer) = newcomers.admit(from.ip(), STRANGERS_OF_ONE_MAX) else { continue };
+                    let Some(newcomer) = unauthenticated.admit(from.ip(), UNAUTHENTICATED_PER_ADDRESS_MAX) else { continue };
                     super::connector::hurry(&stream);
                     let known = self.known.clone();
-                    self.tasks.spawn(hear(Arc::clone(&self.shared), known, stream, (permit, newcomer)));
+                    self.tasks.spawn(handle_inbound(Arc::clone(&self.shared), known, stream, (permit, newcomer)));
                 }
             }
         }
         drop(listener);
         self.shared.table.drain();
-        let patience = self.shared.settings.silence_max;
+        let wait_max = self.shared.settings.silence_max;
         let table = Arc::clone(&self.shared.table);
         let drained = async {
             for peer in table.peers() {
@@ -255,7 +255,7 @@ impl Supervisor {
             }
         };
         // Sessions that remain are cut. Each announces its loss when its task is dropped.
-        drop(timeout(patience, drained).await);
+        drop(timeout(wait_max, drained).await);
         self.tasks.shutdown().await;
     }
 
@@ -280,54 +280,54 @@ impl Supervisor {
 }
 
 /// Handles an inbound connection.
-async fn hear(
+async fn handle_inbound(
     shared: Arc<Shared>,
     known: watch::Receiver<Addresses>,
     stream: TcpStream,
     permit: (OwnedSemaphorePermit, UnauthenticatedConnection),
 ) {
     let from = stream.peer_addr().map_or(IpAddr::from([0, 0, 0, 0]), |address| address.ip());
-    let patience = shared.settings.greeting_max();
-    let met = timeout(patience, meet(&shared, stream)).await.unwrap_or(Err(HandshakeError::Late));
+    let wait_max = shared.settings.handshake_timeout();
+    let met = timeout(wait_max, meet(&shared, stream)).await.unwrap_or(Err(HandshakeError::Late));
     match met {
-        Ok(Met::Node(greeted)) => {
+        Ok(InboundKind::Node(connection)) => {
             drop(permit);
-            shared.quiet.forget(greeted.place.peer.node);
-            dialler::run_session(&shared, greeted).await;
+            shared.quiet.forget(connection.place.peer.node);
+            dialler::run_session(&shared, connection).await;
         }
-        Ok(Met::Carried(stream)) => {
+        Ok(InboundKind::Relay(stream)) => {
             let nodes = known.borrow().clone();
             // At the limit, the dialler tries another relay.
             let Ok(_carried) = shared.carried.try_acquire() else { return };
             drop(permit);
-            if let Err(trouble) = relay::carry(&shared, stream, &nodes).await {
-                shared.quiet.tell_heard(from, &trouble);
+            if let Err(error) = relay::forward_connection(&shared, stream, &nodes).await {
+                shared.quiet.log_inbound(from, &error);
             }
         }
-        Ok(Met::Joiner(stream, joins)) => {
+        Ok(InboundKind::Joiner(stream, joins)) => {
             let nodes = known.borrow().clone();
             let is_bootstrap = stream.get_ref().1.alpn_protocol() == Some(tls::BOOTSTRAP);
             let admitted = if is_bootstrap {
                 Box::pin(joins.serve_bootstrap(stream, nodes)).await
             } else {
-                joins.hear(stream, nodes, patience).await
+                joins.serve_request(stream, nodes, wait_max).await
             };
             match admitted {
                 Ok(Some(node)) => tracing::info!(node = node.0, %from, "a node has joined the cluster"),
                 Ok(None) => {}
-                Err(trouble) => shared.quiet.tell_heard(from, &trouble),
+                Err(error) => shared.quiet.log_inbound(from, &error),
             }
         }
-        Err(trouble) => shared.quiet.tell_heard(from, &trouble),
+        Err(error) => shared.quiet.log_inbound(from, &error),
     }
 }
 
 /// The kind of an inbound connection.
-enum Met {
+enum InboundKind {
     /// Another node.
-    Node(Greeted<TlsStream<TcpStream>>),
+    Node(EstablishedConnection<TlsStream<TcpStream>>),
     /// A relay request.
-    Carried(TlsStream<TcpStream>),
+    Relay(TlsStream<TcpStream>),
     /// A node that wants to join.
     Joiner(TlsStream<TcpStream>, Arc<Joins>),
 }
@@ -336,13 +336,13 @@ enum Met {
 async fn accept_tls(shared: &Shared, stream: TcpStream) -> Result<TlsStream<TcpStream>, HandshakeError> {
     let current = Arc::clone(&shared.listening);
     let Some(retired) = &shared.retired else {
-        return tokio_rustls::TlsAcceptor::from(current).accept(stream).await.map_err(tls::trouble);
+        return tokio_rustls::TlsAcceptor::from(current).accept(stream).await.map_err(tls::classify_error);
     };
     let start = tokio_rustls::LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream);
-    let start = start.await.map_err(tls::trouble)?;
+    let start = start.await.map_err(tls::classify_error)?;
     let is_outdated = tls::expects_other_ca(&start.client_hello(), &shared.own.identity);
     let config = if is_outdated { Arc::clone(retired) } else { current };
-    let stream = start.into_stream(config).await.map_err(tls::trouble)?;
+    let stream = start.into_stream(config).await.map_err(tls::classify_error)?;
     if !is_outdated {
         return Ok(stream);
     }
@@ -350,18 +350,18 @@ async fn accept_tls(shared: &Shared, stream: TcpStream) -> Result<TlsStream<TcpS
     Err(shared.own.dismiss(stream, certificate, &shared.table).await)
 }
 
-async fn meet(shared: &Shared, stream: TcpStream) -> Result<Met, HandshakeError> {
+async fn meet(shared: &Shared, stream: TcpStream) -> Result<InboundKind, HandshakeError> {
     let stream = Box::pin(accept_tls(shared, stream)).await?;
     let (_, connection) = stream.get_ref();
     if matches!(connection.alpn_protocol(), Some(tls::JOIN | tls::BOOTSTRAP)) {
         let joins = shared.joins.clone().ok_or_else(|| {
             HandshakeError::Refused(Refusal::new(&codes::NO_IDENTITY, "this node does not have the CA key"))
         });
-        return Ok(Met::Joiner(stream, joins?));
+        return Ok(InboundKind::Joiner(stream, joins?));
     }
-    if connection.alpn_protocol() == Some(tls::DETOUR) {
-        return Ok(Met::Carried(stream));
+    if connection.alpn_protocol() == Some(tls::RELAY_PROTOCOL) {
+        return Ok(InboundKind::Relay(stream));
     }
     let certificate = connection.peer_certificates().and_then(|chain| chain.first()).cloned();
-    Ok(Met::Node(shared.own.greet(stream, certificate, None, &shared.table).await?))
+    Ok(InboundKind::Node(shared.own.greet(stream, certificate, None, &shared.table).await?))
 }

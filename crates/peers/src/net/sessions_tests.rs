@@ -7,7 +7,7 @@ use engine::id::NodeId;
 use runtime::transport::frame::{CatalogMoved, Frame, Kind};
 use runtime::transport::links::{Carrier as _, Lane};
 
-use super::testing::{Node, Proxy, Said, Wire, World, rows};
+use super::testing::{Node, PeerEvent, Proxy, Wire, World, rows};
 
 fn moved(index: u64) -> Frame {
     Kind::CatalogMoved(CatalogMoved { index }).into()
@@ -17,12 +17,12 @@ fn send(from: &Node, to: &Node, index: u64) {
     assert!(from.sessions.send(to.peer.node, Lane::Urgent, moved(index)), "there is room");
 }
 
-fn heard_from(node: NodeId, all: &[Said]) -> Vec<u64> {
-    let index = |said: &Said| match said {
-        Said::Heard(from, Frame { kind: Some(Kind::CatalogMoved(moved)), .. }) if *from == node => {
+fn received_from(node: NodeId, all: &[PeerEvent]) -> Vec<u64> {
+    let index = |event: &PeerEvent| match event {
+        PeerEvent::Received(from, Frame { kind: Some(Kind::CatalogMoved(moved)), .. }) if *from == node => {
             Some(moved.index)
         }
-        Said::Heard(..) | Said::Connected(_) | Said::Lost(_) | Said::Removed => None,
+        PeerEvent::Received(..) | PeerEvent::Connected(_) | PeerEvent::Lost(_) | PeerEvent::Removed => None,
     };
     all.iter().filter_map(index).collect()
 }
@@ -46,11 +46,11 @@ async fn frames_go_both_ways_in_order() {
         send(&a, &b, *index);
         send(&b, &a, *index);
     }
-    b.heard.until(|said| heard_from(a.peer.node, said) == all).await;
-    a.heard.until(|said| heard_from(b.peer.node, said) == all).await;
-    assert_eq!(a.heard.events(), [Said::Connected(b.peer.clone())], "one session, though both dial");
+    b.received.until(|events| received_from(a.peer.node, events) == all).await;
+    a.received.until(|events| received_from(b.peer.node, events) == all).await;
+    assert_eq!(a.received.events(), [PeerEvent::Connected(b.peer.clone())], "one session, though both dial");
     assert_eq!(a.sessions.peers(), std::slice::from_ref(&b.peer));
-    assert!(!a.sessions.send(NodeId(3), Lane::Urgent, moved(1)), "nobody has heard of node 3");
+    assert!(!a.sessions.send(NodeId(3), Lane::Urgent, moved(1)), "node 3 is unknown");
 }
 
 #[tokio::test]
@@ -61,8 +61,8 @@ async fn a_long_frame_arrives_whole() {
     let (a, b) = pair(&world).await;
     let long = rows(5, 33 << 20);
     assert!(a.sessions.send(b.peer.node, Lane::Bulk, long.clone()));
-    let wanted = Said::Heard(a.peer.node, long);
-    b.heard.until(|all| all.contains(&wanted)).await;
+    let wanted = PeerEvent::Received(a.peer.node, long);
+    b.received.until(|all| all.contains(&wanted)).await;
 }
 
 #[tokio::test]
@@ -94,14 +94,15 @@ async fn a_cut_session_is_reported_lost_and_reconnects() {
         b.connected(&a.peer, times).await;
     }
     for (node, peer) in [(&a, &b.peer), (&b, &a.peer)] {
-        for (at, said) in node.heard.events().iter().enumerate() {
+        for (at, recorded) in node.received.events().iter().enumerate() {
             let is_begin = at % 2 == 0;
-            let wanted = if is_begin { Said::Connected(peer.clone()) } else { Said::Lost(peer.clone()) };
-            assert_eq!(*said, wanted, "begin and end take turns");
+            let wanted =
+                if is_begin { PeerEvent::Connected(peer.clone()) } else { PeerEvent::Lost(peer.clone()) };
+            assert_eq!(*recorded, wanted, "begin and end take turns");
         }
     }
     send(&a, &b, 1);
-    b.heard.until(|said| heard_from(a.peer.node, said) == [1]).await;
+    b.received.until(|recorded| received_from(a.peer.node, recorded) == [1]).await;
 }
 
 #[tokio::test]
@@ -136,9 +137,9 @@ async fn nodes_use_a_relay_until_a_direct_path_exists() {
         send(&b, &a, *index);
     }
     assert!(a.sessions.send(b.peer.node, Lane::Bulk, rows(5, 5 << 20)));
-    b.heard.until(|said| heard_from(a.peer.node, said) == all).await;
-    a.heard.until(|said| heard_from(b.peer.node, said) == all).await;
-    b.heard.until(|said| said.contains(&Said::Heard(a.peer.node, rows(5, 5 << 20)))).await;
+    b.received.until(|events| received_from(a.peer.node, events) == all).await;
+    a.received.until(|events| received_from(b.peer.node, events) == all).await;
+    b.received.until(|events| events.contains(&PeerEvent::Received(a.peer.node, rows(5, 5 << 20)))).await;
 
     b.know(&[(1, a.address), (3, c.address)]);
     a.connected(&b.peer, 2).await;
@@ -147,8 +148,11 @@ async fn nodes_use_a_relay_until_a_direct_path_exists() {
     c.sessions.stop().await;
     a.lost(&c.peer).await;
     send(&a, &b, 100);
-    b.heard.until(|said| heard_from(a.peer.node, said).last() == Some(&100)).await;
-    assert_eq!(a.heard.events().iter().filter(|said| **said == Said::Lost(b.peer.clone())).count(), 1);
+    b.received.until(|events| received_from(a.peer.node, events).last() == Some(&100)).await;
+    assert_eq!(
+        a.received.events().iter().filter(|events| **events == PeerEvent::Lost(b.peer.clone())).count(),
+        1
+    );
 }
 
 #[tokio::test]
@@ -156,7 +160,11 @@ async fn a_restarted_process_is_a_new_peer() {
     let world = World::new();
     let (a, b) = pair(&world).await;
     b.sessions.stop().await;
-    assert_eq!(b.heard.events().last(), Some(&Said::Lost(a.peer.clone())), "told before stop returns");
+    assert_eq!(
+        b.received.events().last(),
+        Some(&PeerEvent::Lost(a.peer.clone())),
+        "notified before stop returns"
+    );
     a.lost(&b.peer).await;
     let again = world.node(2, 23).await;
     a.know(&[(2, again.address)]);
@@ -175,8 +183,9 @@ async fn frames_sent_before_a_stop_are_delivered() {
     a.sessions.stop().await;
     assert!(!a.sessions.send(b.peer.node, Lane::Urgent, moved(2)), "no session any more");
     b.lost(&a.peer).await;
-    let parts = b.heard.until(|_| true).await;
-    let is_part = |said: &&Said| matches!(said, Said::Heard(_, Frame { kind: Some(Kind::Rows(_)), .. }));
+    let parts = b.received.until(|_| true).await;
+    let is_part =
+        |event: &&PeerEvent| matches!(event, PeerEvent::Received(_, Frame { kind: Some(Kind::Rows(_)), .. }));
     assert_eq!(parts.iter().filter(is_part).count(), 50);
 }
 
@@ -202,9 +211,12 @@ async fn a_removed_node_is_rejected() {
     c.know(&[(1, a.address), (2, b.address)]);
     a.connected(&c.peer, 1).await;
     b.connected(&c.peer, 1).await;
-    assert_eq!(a.sessions.peers(), std::slice::from_ref(&c.peer), "the others go on");
-    b.heard.until(|said| said.contains(&Said::Removed)).await;
-    assert_eq!(a.heard.events().iter().filter(|said| **said == Said::Connected(b.peer.clone())).count(), 1);
+    assert_eq!(a.sessions.peers(), std::slice::from_ref(&c.peer), "the others continue");
+    b.received.until(|events| events.contains(&PeerEvent::Removed)).await;
+    assert_eq!(
+        a.received.events().iter().filter(|events| **events == PeerEvent::Connected(b.peer.clone())).count(),
+        1
+    );
 }
 
 #[tokio::test]
@@ -223,7 +235,7 @@ async fn a_stalled_receiver_fills_its_lane_without_delaying_others() {
         .count();
     assert!((60..200).contains(&fits), "{fits} frames of 1 MiB were taken");
     send(&a, &b, 1);
-    b.heard.until(|said| heard_from(a.peer.node, said) == [1]).await;
+    b.received.until(|events| received_from(a.peer.node, events) == [1]).await;
     a.lost(&c.peer).await;
     assert_eq!(a.sessions.peers(), std::slice::from_ref(&b.peer));
 }

@@ -15,7 +15,7 @@ use super::lanes::{Lanes, Phase};
 #[derive(Debug)]
 struct Entry {
     incarnation: u64,
-    is_detour: bool,
+    is_relayed: bool,
     lanes: Arc<Lanes>,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct Table {
     entries: RwLock<BTreeMap<NodeId, Entry>>,
     expelled: RwLock<BTreeSet<NodeId>>,
     /// Processes that are rejected because another process holds the same node identity.
-    twins: RwLock<BTreeSet<Peer>>,
+    duplicates: RwLock<BTreeSet<Peer>>,
     /// Nodes that an injected fault keeps out.
     severed: RwLock<BTreeSet<NodeId>>,
     /// Counts the sessions that have ended.
@@ -36,18 +36,18 @@ pub(super) struct Table {
 #[derive(Debug)]
 pub(super) enum Occupied {
     /// There is a session with this process.
-    Same(Gone),
+    Same(SessionEnded),
     /// A relayed session with this process exists, and the new connection is direct.
-    Detour(Gone),
+    Relayed(SessionEnded),
     /// A session exists with another process of the node, which has this incarnation.
     Other(u64),
 }
 
 /// Signals the end of any session.
 #[derive(Debug)]
-pub(super) struct Gone(watch::Receiver<u64>);
+pub(super) struct SessionEnded(watch::Receiver<u64>);
 
-impl Gone {
+impl SessionEnded {
     /// Returns when a session has ended since this was made.
     pub(super) async fn wait(mut self) {
         // The table outlives its callers.
@@ -78,19 +78,19 @@ impl Table {
             entries: RwLock::default(),
             expelled: RwLock::default(),
             severed: RwLock::default(),
-            twins: RwLock::default(),
+            duplicates: RwLock::default(),
             ended: watch::Sender::new(0),
         })
     }
 
     /// Claims the session slot for this process, unless its node already has a session.
-    pub(super) fn claim(self: &Arc<Self>, peer: &Peer, is_detour: bool) -> Result<Place, Occupied> {
-        let gone = Gone(self.ended.subscribe());
+    pub(super) fn claim(self: &Arc<Self>, peer: &Peer, is_relayed: bool) -> Result<Place, Occupied> {
+        let gone = SessionEnded(self.ended.subscribe());
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(entry) = entries.get(&peer.node) {
             return Err(match entry.incarnation == peer.incarnation {
                 false => Occupied::Other(entry.incarnation),
-                true if entry.is_detour && !is_detour => Occupied::Detour(gone),
+                true if entry.is_relayed && !is_relayed => Occupied::Relayed(gone),
                 true => Occupied::Same(gone),
             });
         }
@@ -99,7 +99,7 @@ impl Table {
         if self.is_severed(peer.node) {
             lanes.advance(Phase::Cut);
         }
-        let entry = Entry { incarnation: peer.incarnation, is_detour, lanes: Arc::clone(&lanes) };
+        let entry = Entry { incarnation: peer.incarnation, is_relayed, lanes: Arc::clone(&lanes) };
         entries.insert(peer.node, entry);
         Ok(Place { peer: peer.clone(), lanes, table: Arc::clone(self) })
     }
@@ -110,13 +110,13 @@ impl Table {
     }
 
     /// Whether the session with a node is relayed; `None` if there is no session.
-    pub(super) fn is_detour(&self, node: NodeId) -> Option<bool> {
-        self.read().get(&node).map(|entry| entry.is_detour)
+    pub(super) fn is_relayed(&self, node: NodeId) -> Option<bool> {
+        self.read().get(&node).map(|entry| entry.is_relayed)
     }
 
     /// Nodes with a direct session.
     pub(super) fn straight(&self) -> Vec<NodeId> {
-        self.read().iter().filter(|(_, entry)| !entry.is_detour).map(|(node, _)| *node).collect()
+        self.read().iter().filter(|(_, entry)| !entry.is_relayed).map(|(node, _)| *node).collect()
     }
 
     /// Returns once there is no direct session with the node. A direct session ends before it is replaced, so
@@ -124,7 +124,7 @@ impl Table {
     pub(super) async fn lacks_straight(&self, node: NodeId) {
         let mut ended = self.ended.subscribe();
         // The sender is a field of this very table.
-        drop(ended.wait_for(|_| self.is_detour(node) != Some(false)).await.map(drop));
+        drop(ended.wait_for(|_| self.is_relayed(node) != Some(false)).await.map(drop));
     }
 
     /// Returns when there is no session with a node.
@@ -150,18 +150,23 @@ impl Table {
     }
 
     /// The first expelled node that matches.
-    pub(super) fn find_expelled(&self, is_it: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        self.expelled.read().unwrap_or_else(PoisonError::into_inner).iter().copied().find(|node| is_it(*node))
+    pub(super) fn find_expelled(&self, is_match: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        self.expelled
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .copied()
+            .find(|node| is_match(*node))
     }
 
     /// Replaces the set of rejected processes.
     pub(super) fn refuse(&self, peers: BTreeSet<Peer>) {
-        *self.twins.write().unwrap_or_else(PoisonError::into_inner) = peers;
+        *self.duplicates.write().unwrap_or_else(PoisonError::into_inner) = peers;
         self.peers().iter().filter(|peer| self.is_refused(peer)).for_each(|peer| self.cut(peer.node));
     }
 
     pub(super) fn is_refused(&self, peer: &Peer) -> bool {
-        self.twins.read().unwrap_or_else(PoisonError::into_inner).contains(peer)
+        self.duplicates.read().unwrap_or_else(PoisonError::into_inner).contains(peer)
     }
 
     /// Replaces the set of nodes cut off by fault injection.

@@ -23,7 +23,7 @@ use crate::identity::{ClusterId, Identity, NodeCredentials};
 pub(crate) const NOW: Duration = Duration::from_secs(1_800_000_000);
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(500);
 /// A test that waits that long has failed.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A snapshot chunk of about this size.
 pub(super) fn rows(part: u32, bytes: usize) -> Frame {
@@ -33,50 +33,50 @@ pub(super) fn rows(part: u32, bytes: usize) -> Frame {
 
 /// An event that a node received.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Said {
+pub(crate) enum PeerEvent {
     Connected(Peer),
-    Heard(NodeId, Frame),
+    Received(NodeId, Frame),
     Lost(Peer),
     Removed,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Heard(watch::Sender<Vec<Said>>);
+pub(crate) struct RecordingHandler(watch::Sender<Vec<PeerEvent>>);
 
-impl Heard {
-    fn push(&self, said: Said) {
-        self.0.send_modify(|all| all.push(said));
+impl RecordingHandler {
+    fn push(&self, event: PeerEvent) {
+        self.0.send_modify(|all| all.push(event));
     }
 
     /// Returns all events once they satisfy `wanted`.
-    pub(crate) async fn until(&self, wanted: impl Fn(&[Said]) -> bool) -> Vec<Said> {
+    pub(crate) async fn until(&self, wanted: impl Fn(&[PeerEvent]) -> bool) -> Vec<PeerEvent> {
         let mut all = self.0.subscribe();
         let waiting = all.wait_for(|all| wanted(all));
-        let found = tokio::time::timeout(PATIENCE, waiting).await;
+        let found = tokio::time::timeout(TIMEOUT, waiting).await;
         found.unwrap_or_else(|_| panic!("still {:?}", self.events())).expect("the sender is here").clone()
     }
 
     /// The events other than frames.
-    pub(super) fn events(&self) -> Vec<Said> {
-        self.0.borrow().iter().filter(|said| !matches!(said, Said::Heard(..))).cloned().collect()
+    pub(super) fn events(&self) -> Vec<PeerEvent> {
+        self.0.borrow().iter().filter(|event| !matches!(event, PeerEvent::Received(..))).cloned().collect()
     }
 }
 
-impl FrameHandler for Heard {
+impl FrameHandler for RecordingHandler {
     fn connected(&self, peer: Peer) {
-        self.push(Said::Connected(peer));
+        self.push(PeerEvent::Connected(peer));
     }
 
-    fn heard(&self, from: NodeId, frame: Frame) {
-        self.push(Said::Heard(from, frame));
+    fn on_frame(&self, from: NodeId, frame: Frame) {
+        self.push(PeerEvent::Received(from, frame));
     }
 
     fn lost(&self, peer: Peer) {
-        self.push(Said::Lost(peer));
+        self.push(PeerEvent::Lost(peer));
     }
 
     fn removed(&self) {
-        self.push(Said::Removed);
+        self.push(PeerEvent::Removed);
     }
 }
 
@@ -101,29 +101,34 @@ impl World {
     pub(super) fn identity(&self, node: u64) -> Identity {
         let key = new_key().unwrap();
         let certificate = self.authority.sign(NodeId(node), &key.public, NOW).unwrap();
-        let proof =
+        let credentials =
             NodeCredentials { ca: self.authority.certificate_pem().to_owned(), certificate, key: key.pem };
-        Identity::new(self.cluster, NodeId(node), format!("n{node}"), &proof).unwrap()
+        Identity::new(self.cluster, NodeId(node), format!("n{node}"), &credentials).unwrap()
     }
 
     pub(super) async fn node(&self, node: u64, incarnation: u64) -> Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let heard = Arc::new(Heard::default());
+        let recorder = Arc::new(RecordingHandler::default());
         let sessions = Sessions::start(Start {
             agreed: Agreed::not_yet(),
             expelled: Vec::new(),
             identity: Arc::new(self.identity(node)),
             incarnation,
             listener,
-            hears: heard.clone(),
+            handler: recorder.clone(),
             settings: Settings { silence_max: self.silence_max },
             way: Connector::default(),
             joins: None,
             clock: clock(),
             entropy: Arc::new(SimEntropy::new(node)),
         });
-        Node { sessions: sessions.unwrap(), heard, address, peer: Peer { node: NodeId(node), incarnation } }
+        Node {
+            sessions: sessions.unwrap(),
+            received: recorder,
+            address,
+            peer: Peer { node: NodeId(node), incarnation },
+        }
     }
 }
 
@@ -133,7 +138,7 @@ pub(crate) fn clock() -> Arc<SimClock> {
 
 pub(super) struct Node {
     pub(super) sessions: Arc<Sessions>,
-    pub(super) heard: Arc<Heard>,
+    pub(super) received: Arc<RecordingHandler>,
     pub(super) address: SocketAddr,
     pub(super) peer: Peer,
 }
@@ -145,13 +150,13 @@ impl Node {
 
     /// Waits until there have been this many sessions with a peer.
     pub(super) async fn connected(&self, peer: &Peer, times: usize) {
-        let wanted = Said::Connected(peer.clone());
-        self.heard.until(|all| all.iter().filter(|said| **said == wanted).count() >= times).await;
+        let wanted = PeerEvent::Connected(peer.clone());
+        self.received.until(|all| all.iter().filter(|event| **event == wanted).count() >= times).await;
     }
 
     pub(super) async fn lost(&self, peer: &Peer) {
-        let wanted = Said::Lost(peer.clone());
-        self.heard.until(|all| all.contains(&wanted)).await;
+        let wanted = PeerEvent::Lost(peer.clone());
+        self.received.until(|all| all.contains(&wanted)).await;
     }
 }
 

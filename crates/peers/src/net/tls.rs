@@ -23,13 +23,13 @@ use rustls::{
 
 use super::handshake::HandshakeError;
 use crate::Refusal;
-use crate::identity::renewal::Shown;
+use crate::identity::renewal::PresentedCertificate;
 use crate::identity::{Fingerprint, Identity, Unusable};
 
 /// The ALPN protocol of a peer session.
 pub(super) const SESSION: &[u8] = b"outlast-session";
 /// The ALPN protocol of a relay request.
-pub(super) const DETOUR: &[u8] = b"outlast-detour";
+pub(super) const RELAY_PROTOCOL: &[u8] = b"outlast-detour";
 /// The ALPN protocol of a join request.
 pub(crate) const JOIN: &[u8] = b"outlast-join";
 /// Probes and joins that are authenticated by the bootstrap secret.
@@ -57,8 +57,9 @@ pub(crate) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Ar
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(Unusable::tls("enable TLS 1.3"))?
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::new(Shows::of(identity)?));
-    config.alpn_protocols = vec![SESSION.to_vec(), DETOUR.to_vec(), JOIN.to_vec(), BOOTSTRAP.to_vec()];
+        .with_cert_resolver(Arc::new(CertificateResolver::of(identity)?));
+    config.alpn_protocols =
+        vec![SESSION.to_vec(), RELAY_PROTOCOL.to_vec(), JOIN.to_vec(), BOOTSTRAP.to_vec()];
     // A resumed connection would not show its certificate again.
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
@@ -74,7 +75,7 @@ pub(super) fn dialling(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc
         .map_err(Unusable::tls("enable TLS 1.3"))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_cert_resolver(Arc::new(Shows::of(identity)?));
+        .with_client_cert_resolver(Arc::new(CertificateResolver::of(identity)?));
     config.alpn_protocols = vec![SESSION.to_vec(), ca_tag(identity)];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
@@ -93,9 +94,9 @@ pub(super) fn expects_other_ca(hello: &ClientHello<'_>, identity: &Identity) -> 
 }
 
 /// TLS for dialling a relay.
-pub(super) fn detours(dialling: &ClientConfig) -> Arc<ClientConfig> {
+pub(super) fn relay_config(dialling: &ClientConfig) -> Arc<ClientConfig> {
     let mut config = dialling.clone();
-    config.alpn_protocols = vec![DETOUR.to_vec()];
+    config.alpn_protocols = vec![RELAY_PROTOCOL.to_vec()];
     Arc::new(config)
 }
 
@@ -138,13 +139,13 @@ pub(crate) fn any_name() -> ServerName<'static> {
 
 /// Presents the node's current certificate, which may have been renewed.
 #[derive(Debug)]
-struct Shows {
-    shown: Shown,
+struct CertificateResolver {
+    shown: PresentedCertificate,
     ca: CertificateDer<'static>,
     key: Arc<dyn SigningKey>,
 }
 
-impl Shows {
+impl CertificateResolver {
     fn of(identity: &Identity) -> Result<Self, Unusable> {
         let (shown, ca) = (identity.shown.clone(), identity.ca.clone());
         let chain = vec![shown.now(), ca.clone()];
@@ -159,13 +160,13 @@ impl Shows {
     }
 }
 
-impl ResolvesServerCert for Shows {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.now())
     }
 }
 
-impl ResolvesClientCert for Shows {
+impl ResolvesClientCert for CertificateResolver {
     fn resolve(&self, _authorities: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(self.now())
     }
@@ -269,7 +270,7 @@ impl ServerCertVerifier for OfCluster {
 
 /// Classifies a stream error. A TLS error is a rejection by either side. With TLS 1.3, a dialler learns that its
 /// certificate was rejected only when it reads.
-pub(crate) fn trouble(error: io::Error) -> HandshakeError {
+pub(crate) fn classify_error(error: io::Error) -> HandshakeError {
     use rustls::Error as Tls;
     if error.kind() == io::ErrorKind::InvalidData && error.get_ref().is_some_and(|inner| !inner.is::<Tls>()) {
         return HandshakeError::Refused(Refusal::new(&codes::PEER_NONSENSE, error.to_string()));

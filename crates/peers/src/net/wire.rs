@@ -9,7 +9,7 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 /// Size limit of a handshake message, which holds only short names and texts.
-pub(crate) const GREETING_BYTES_MAX: usize = 8 << 10;
+pub(crate) const HANDSHAKE_BYTES_MAX: usize = 8 << 10;
 /// Bytes requested per read.
 const READ_BYTES: usize = 64 << 10;
 /// The length prefix is untrusted, so at most this much is allocated ahead of the data.
@@ -46,7 +46,7 @@ pub(super) struct Hello {
     pub name: String,
     /// Set by the dialler if the connection is relayed.
     #[prost(bool, tag = "8")]
-    pub detour: bool,
+    pub is_relayed: bool,
     /// Pads the hello to full-size packets, as IS-IS does (RFC 3719, 6). On a path that drops them, the
     /// handshake fails and a relay is used, instead of each session hanging later.
     #[prost(bytes = "vec", tag = "9")]
@@ -83,12 +83,15 @@ pub(super) fn put(message: &impl Message, bytes: usize, into: &mut BytesMut) {
 }
 
 /// Appends a keepalive.
-pub(super) fn put_sign_of_life(into: &mut BytesMut) {
+pub(super) fn put_keepalive(into: &mut BytesMut) {
     into.put_u32(0);
 }
 
 /// Writes one message.
-pub(crate) async fn say(to: &mut (impl AsyncWrite + Unpin), message: &impl Message) -> io::Result<()> {
+pub(crate) async fn write_message(
+    to: &mut (impl AsyncWrite + Unpin),
+    message: &impl Message,
+) -> io::Result<()> {
     let mut bytes = BytesMut::new();
     put(message, message.encoded_len(), &mut bytes);
     to.write_all(&bytes).await?;
@@ -152,7 +155,7 @@ impl Incoming {
     }
 
     /// Waits for a message and reads it.
-    pub(crate) async fn hear<M: Message + Default>(
+    pub(crate) async fn read_message<M: Message + Default>(
         &mut self,
         from: &mut (impl AsyncRead + Unpin),
     ) -> io::Result<M> {
@@ -178,9 +181,9 @@ mod tests {
     fn messages_are_decoded_however_the_stream_is_split() {
         let verdict = Verdict { code: "a".to_owned(), text: "b".repeat(300), spare: true };
         let mut bytes = BytesMut::new();
-        put_sign_of_life(&mut bytes);
+        put_keepalive(&mut bytes);
         put(&verdict, verdict.encoded_len(), &mut bytes);
-        let mut incoming = Incoming::new(GREETING_BYTES_MAX);
+        let mut incoming = Incoming::new(HANDSHAKE_BYTES_MAX);
         let mut found = Vec::new();
         for byte in bytes {
             incoming.buffer.put_u8(byte);
@@ -194,12 +197,12 @@ mod tests {
     #[tokio::test]
     async fn long_messages_between_short_ones_arrive_whole_and_leave_no_buffer_behind() {
         let lengths = [1, READ_BYTES - 8, READ_BYTES, 3, 300 << 10, 2, 300 << 10, 3 * TRUSTED_BYTES_MAX];
-        let said = lengths.map(|length| Verdict { text: "t".repeat(length), ..Verdict::default() });
+        let verdicts = lengths.map(|length| Verdict { text: "t".repeat(length), ..Verdict::default() });
         let mut bytes = BytesMut::new();
-        said.iter().for_each(|verdict| put(verdict, verdict.encoded_len(), &mut bytes));
+        verdicts.iter().for_each(|verdict| put(verdict, verdict.encoded_len(), &mut bytes));
         let (mut incoming, mut stream) = (Incoming::new(FRAME_BYTES_MAX), &bytes[..]);
-        for verdict in said {
-            assert!(incoming.hear::<Verdict>(&mut stream).await.unwrap() == verdict);
+        for verdict in verdicts {
+            assert!(incoming.read_message::<Verdict>(&mut stream).await.unwrap() == verdict);
         }
         assert_eq!(incoming.buffer.capacity(), 0);
     }
@@ -208,7 +211,7 @@ mod tests {
     async fn a_large_length_prefix_alone_allocates_little_memory() {
         let mut incoming = Incoming::new(FRAME_BYTES_MAX);
         let claim = u32::try_from(FRAME_BYTES_MAX).unwrap().to_be_bytes();
-        assert!(incoming.hear::<Verdict>(&mut &claim[..]).await.is_err());
+        assert!(incoming.read_message::<Verdict>(&mut &claim[..]).await.is_err());
         assert!(incoming.buffer.capacity() < 2 * TRUSTED_BYTES_MAX);
     }
 

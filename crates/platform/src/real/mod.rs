@@ -16,4 +16,4 @@ pub use descriptors::{descriptors_max, raise_descriptors_max};
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;
 pub use ports::listener_of;
-pub use thread::give_way;
+pub use thread::lower_priority;

@@ -34,7 +34,7 @@ fn unsynced_sectors_are_kept_lost_or_torn_and_the_seed_decides() {
     assert!(sums.contains(&0), "some are lost");
     assert!(sums.contains(&512), "some are kept");
     assert!(sums.iter().any(|sum| (1..512).contains(sum)), "some are torn");
-    assert_eq!(bytes, after_power_cut(1), "the same seed, the same accident");
+    assert_eq!(bytes, after_power_cut(1), "the same seed, the same fault");
     assert_ne!(bytes, after_power_cut(2));
 }
 
@@ -87,7 +87,7 @@ fn after_a_failed_sync_the_next_one_succeeds_without_the_data() {
         disk.restart(Restart::PowerCut);
         disk.contents(Path::new(FILE)).unwrap()[0] == 1
     });
-    assert!(lost.count() > 5, "a sync tried again is a lie");
+    assert!(lost.count() > 5, "a retried sync falsely succeeds");
 }
 
 #[test]
@@ -135,5 +135,5 @@ fn bit_flips_misreads_and_slow_syncs_can_be_injected() {
     );
     disk.slow_syncs(1000, Duration::from_millis(300));
     file.sync_data().unwrap();
-    assert_eq!(disk.counters().sync_delay, Duration::from_millis(300), "no time passes, it is only told");
+    assert_eq!(disk.counters().sync_delay, Duration::from_millis(300), "the delay is only reported");
 }

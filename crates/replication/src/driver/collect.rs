@@ -33,8 +33,11 @@ impl Driver {
         let mut ready = self.node.ready();
         let ready_number = ready.number();
         self.collect_records(&mut ready, output, number);
-        let reach =
-            Extra { all_matched: self.all_matched_now(), in_full: self.say_in_full(), ..Extra::default() };
+        let reach = Extra {
+            all_matched: self.all_matched_now(),
+            in_full: self.announce_in_full(),
+            ..Extra::default()
+        };
         let mut messages = divided(ready.take_messages(), self.config.limits.message_bytes_max);
         for message in &mut messages {
             self.place_entries(message);
@@ -49,7 +52,7 @@ impl Driver {
         let committed = ready.take_committed_entries();
         self.node.advance_append_async(ready);
         if self.hold_committed(committed) {
-            self.keep_change(output, number);
+            self.persist_membership_change(output, number);
         }
         self.acknowledge_early(ready_number);
         ready_number
@@ -131,7 +134,7 @@ impl Driver {
 
     fn outgoing(&self, messages: &[Message], reach: Extra) -> Vec<Outgoing> {
         let group = self.config.group;
-        let recovering = self.is_doubtful();
+        let recovering = self.is_recovering();
         let outgoing = |message: &Message| {
             let extra = match message.get_msg_type() {
                 MessageType::MsgAppend => reach,
@@ -188,13 +191,13 @@ impl Driver {
         {
             self.held_events.hold(after, Event::Established { term: own.term });
         }
-        self.leave_office();
+        self.step_down_if_not_voter();
         has_changed
     }
 
     /// Syncs the commit index at once, so that a membership change in effect survives a restart. Until then, no replica
     /// may be reported as removable.
-    fn keep_change(&mut self, output: &mut Output, number: u64) {
+    fn persist_membership_change(&mut self, output: &mut Output, number: u64) {
         if mutants::active("left-before-the-change-is-kept") {
             self.settled = self.members().clone();
             return;

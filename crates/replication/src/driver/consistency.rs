@@ -32,13 +32,13 @@ impl ConsistencyCheck {
     }
 
     /// Whether, at the latest comparison, a voter differs from `own` and no majority agrees with `own`.
-    fn is_disputed(&self, own: ReplicaId, voters: &BTreeSet<ReplicaId>) -> bool {
+    fn has_state_mismatch(&self, own: ReplicaId, voters: &BTreeSet<ReplicaId>) -> bool {
         let compared = self.0.values().rev().find_map(|all| {
-            let (mine, said) = (all.get(&own)?, all.iter().filter(|(from, _)| voters.contains(from)));
-            let agree = said.clone().filter(|(_, sum)| sum.value == mine.value).count();
-            Some((agree, said.count())).filter(|(_, said)| *said > 1)
+            let (mine, reported) = (all.get(&own)?, all.iter().filter(|(from, _)| voters.contains(from)));
+            let agree = reported.clone().filter(|(_, sum)| sum.value == mine.value).count();
+            Some((agree, reported.count())).filter(|(_, reported)| *reported > 1)
         });
-        compared.is_some_and(|(agree, said)| agree < said && agree * 2 <= voters.len())
+        compared.is_some_and(|(agree, reported)| agree < reported && agree * 2 <= voters.len())
     }
 
     /// Whether a majority of the voters agree on a digest that differs from that of `own`.
@@ -55,9 +55,9 @@ impl ConsistencyCheck {
 }
 
 impl Driver {
-    /// See [`crate::Group::is_disputed`].
-    pub(crate) fn is_disputed(&self) -> bool {
-        self.is_forked() || self.agreement.is_disputed(self.replica(), &self.members().voters)
+    /// See [`crate::Group::has_state_mismatch`].
+    pub(crate) fn has_state_mismatch(&self) -> bool {
+        self.is_forked() || self.agreement.has_state_mismatch(self.replica(), &self.members().voters)
     }
 
     /// See [`crate::Group::is_forked`].
@@ -90,7 +90,7 @@ impl Driver {
     }
 
     /// Records another replica's digest.
-    pub(super) fn heard_sum(&mut self, from: ReplicaId, sum: Sum) -> Result<(), Refusal> {
+    pub(super) fn on_peer_digest(&mut self, from: ReplicaId, sum: Sum) -> Result<(), Refusal> {
         if !self.members().contains(from) {
             return Err(Refusal::UnknownSender);
         }
@@ -117,9 +117,9 @@ mod tests {
     }
 
     /// Whether these digests contradict replica 1.
-    fn is_wrong(said: [Option<Sum>; 3]) -> bool {
+    fn is_wrong(reported: [Option<Sum>; 3]) -> bool {
         let mut agreement = ConsistencyCheck::default();
-        for (voter, sum) in VOTERS.into_iter().zip(said) {
+        for (voter, sum) in VOTERS.into_iter().zip(reported) {
             sum.into_iter().for_each(|sum| agreement.put(voter, sum));
         }
         agreement.contradicts(VOTERS[0], 8, &VOTERS.into())
@@ -129,7 +129,7 @@ mod tests {
     fn only_an_agreeing_majority_contradicts_a_replica() {
         assert!(is_wrong([Some(sum(5)), Some(sum(6)), Some(sum(6))]));
         assert!(!is_wrong([Some(sum(5)), Some(sum(5)), Some(sum(6))]), "the third is wrong");
-        assert!(!is_wrong([Some(sum(5)), Some(sum(6)), Some(sum(7))]), "nobody knows who is right");
+        assert!(!is_wrong([Some(sum(5)), Some(sum(6)), Some(sum(7))]), "no digest has a majority");
         assert!(!is_wrong([Some(sum(5)), Some(sum(6)), None]), "one against one");
         assert!(!is_wrong([None, Some(sum(6)), Some(sum(6))]), "it has not come so far");
     }
@@ -140,10 +140,10 @@ mod tests {
         agreement.put(VOTERS[0], sum(5));
         agreement.put(VOTERS[1], sum(6));
         agreement.put(VOTERS[0], Sum { upto: 16, value: 7 });
-        assert!(agreement.is_disputed(VOTERS[0], &VOTERS.into()));
-        assert!(!agreement.is_disputed(VOTERS[0], &[VOTERS[0], VOTERS[2]].into()));
+        assert!(agreement.has_state_mismatch(VOTERS[0], &VOTERS.into()));
+        assert!(!agreement.has_state_mismatch(VOTERS[0], &[VOTERS[0], VOTERS[2]].into()));
         agreement.put(VOTERS[2], sum(5));
-        assert!(!agreement.is_disputed(VOTERS[0], &VOTERS.into()));
+        assert!(!agreement.has_state_mismatch(VOTERS[0], &VOTERS.into()));
     }
 
     #[test]

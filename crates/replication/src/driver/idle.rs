@@ -26,7 +26,7 @@ pub(super) struct IdleState {
     /// Followers that have reported being idle since then.
     others: BTreeSet<u64>,
     /// The leader's latest message allowed the group to go idle.
-    told: bool,
+    is_allowed: bool,
 }
 
 impl Driver {
@@ -39,7 +39,7 @@ impl Driver {
             true => {
                 self.may_go_idle() && self.node.raft.prs().iter().all(|(id, _)| *id == own || others_do(id))
             }
-            false => self.idle_state.told,
+            false => self.idle_state.is_allowed,
         }
     }
 
@@ -76,7 +76,7 @@ impl Driver {
     /// Updates idle mode from a message of the current term, by its flag or its kind.
     pub(super) fn update_idle_mode(&mut self, from: u64, kind: Kind, is_in_idle_mode: bool) {
         match kind {
-            Kind::Heartbeat => self.idle_state.told = is_in_idle_mode,
+            Kind::Heartbeat => self.idle_state.is_allowed = is_in_idle_mode,
             Kind::HeartbeatResponse if is_in_idle_mode => {
                 self.idle_state.others.insert(from);
             }

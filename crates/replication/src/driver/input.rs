@@ -11,7 +11,7 @@ use crate::error::{ProposeError, Refusal};
 use crate::mutants;
 use crate::types::{LogId, ReplicaId, Role};
 use crate::validate::{self, Verdict};
-use crate::wire::{self, Extra, Heard, Incoming, Kind};
+use crate::wire::{self, Extra, Inbound, Incoming, Kind};
 
 /// The multiple of `behind_bytes_max` retained for a responsive member.
 const FOLLOWING_TIMES: u64 = 4;
@@ -48,10 +48,10 @@ impl Driver {
 
     pub(super) fn message(&mut self, from: ReplicaId, bytes: Bytes) -> Result<(), Refusal> {
         let incoming = match wire::decode(self.config.group, from, bytes)? {
-            Heard::Consensus(incoming) => incoming,
-            Heard::Sum(sum) => return self.heard_sum(from, sum),
-            Heard::AskRead { read, haste } => return self.asked_read(from, read, haste),
-            Heard::ReadReady { read, index } => return self.heard_read(from, read, index),
+            Inbound::Consensus(incoming) => incoming,
+            Inbound::Sum(sum) => return self.on_peer_digest(from, sum),
+            Inbound::AskRead { read, urgency } => return self.asked_read(from, read, urgency),
+            Inbound::ReadReady { read, index } => return self.on_read_index_response(from, read, index),
         };
         if matches!(incoming.kind, Kind::Append | Kind::Heartbeat) {
             self.restart_leader_wait();
@@ -63,17 +63,17 @@ impl Driver {
             self.heartbeats_beyond = 0;
         }
         let is_replaced = self.installing.is_some();
-        let is_no_heir = is_replaced || self.is_witness() || self.is_below_floor();
+        let is_ineligible = is_replaced || self.is_witness() || self.is_below_floor();
         let lacks_what_was_lost = incoming.candidacy().is_some_and(|last| self.unverified.is_above(last))
             && !mutants::active("blank-replica-votes-below-its-floor");
         if verdict == Verdict::Stale
             || lacks_what_was_lost
-            || (is_no_heir && incoming.kind == Kind::TimeoutNow)
+            || (is_ineligible && incoming.kind == Kind::TimeoutNow)
         {
             return Ok(());
         }
         let Incoming { kind, message, extra } = incoming;
-        let said = if message.term >= self.node.raft.term { extra } else { Extra::default() };
+        let reported = if message.term >= self.node.raft.term { extra } else { Extra::default() };
         let (peer, term) = (message.from, message.term);
         if term >= self.node.raft.term {
             self.update_idle_mode(peer, kind, extra.is_in_idle_mode);
@@ -86,7 +86,7 @@ impl Driver {
         let reports_durable = matches!(kind, Kind::AppendResponse | Kind::HeartbeatResponse);
         if reports_durable && self.is_leader() && term == self.node.raft.term {
             self.reported_durable.insert(peer, extra.marked_durable);
-            self.full.heard_of_room(from, extra);
+            self.full.on_capacity_report(from, extra);
         }
         let held_back = self.holds_back(peer);
         for message in counts {
@@ -97,10 +97,10 @@ impl Driver {
         if held_back && !self.holds_back(peer) {
             self.compact();
         }
-        self.heard_in_full(said.in_full);
-        if said.all_matched > self.all_matched {
-            self.all_matched = said.all_matched;
-            if self.compact_wanted <= said.all_matched {
+        self.on_in_full(reported.in_full);
+        if reported.all_matched > self.all_matched {
+            self.all_matched = reported.all_matched;
+            if self.compact_wanted <= reported.all_matched {
                 self.compact();
             }
         }
@@ -201,7 +201,7 @@ impl Driver {
     pub(super) fn compact(&mut self) {
         let reach = match self.holds_too_much() {
             _ if self.keeps_for_others() => self.in_full_now(),
-            true => self.needed_by_those_who_follow(),
+            true => self.needed_by_followers(),
             false => self.all_matched_now(),
         };
         let reach = reach.min(self.needed_after_states());
@@ -227,7 +227,7 @@ impl Driver {
 
     /// The lowest matched index among responsive members that are not far behind. Some member always lags a little
     /// during a burst, and a snapshot for it may be gigabytes.
-    fn needed_by_those_who_follow(&self) -> u64 {
+    fn needed_by_followers(&self) -> u64 {
         let bytes_max = self.config.limits.behind_bytes_max.saturating_mul(FOLLOWING_TIMES);
         let is_near = |matched: &u64| {
             self.node
@@ -236,8 +236,8 @@ impl Driver {
                 .is_some_and(|bytes| bytes <= bytes_max)
         };
         let members = self.node.raft.prs().iter().filter(|_| self.is_leader());
-        let heard = members.filter(|(id, it)| it.recent_active || self.pacing.is_awaited(**id));
-        heard.map(|(_, progress)| progress.matched).filter(is_near).min().unwrap_or(u64::MAX)
+        let reachable = members.filter(|(id, it)| it.recent_active || self.pacing.is_awaited(**id));
+        reachable.map(|(_, progress)| progress.matched).filter(is_near).min().unwrap_or(u64::MAX)
     }
 
     /// The index after which snapshot recipients need entries. Stops tracking those that have caught up or left.
@@ -266,8 +266,8 @@ impl Driver {
 
     /// The highest index that a member reports as matched and covered by a durability marker.
     pub(super) fn marked_durable_by(&self, member: ReplicaId) -> u64 {
-        let told = self.reported_durable.get(&member.0).copied().unwrap_or(0);
-        let marked_durable = if member == self.replica() { self.marked_durable } else { told };
+        let reported = self.reported_durable.get(&member.0).copied().unwrap_or(0);
+        let marked_durable = if member == self.replica() { self.marked_durable } else { reported };
         self.node.raft.prs().get(member.0).map_or(0, |progress| progress.matched.min(marked_durable))
     }
 }

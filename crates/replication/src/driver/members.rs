@@ -56,18 +56,18 @@ impl Driver {
         }
         let may_vote = |voter: &ReplicaId| {
             self.has_caught_up(*voter)
-                && self.has_what_witnesses_lack(*voter)
-                && self.has_room_to_vote(*voter)
+                && self.covers_witness_compaction(*voter)
+                && self.can_accept_promotion(*voter)
         };
         if !next.voters.difference(&members.voters).all(may_vote) {
             return Err(Refusal::Members("only an up-to-date learner can be promoted to voter"));
         }
         // A new voter has just caught up, so it is reachable.
-        let is_heard = |voter: &&ReplicaId| {
-            **voter == self.replica() || !members.voters.contains(voter) || self.has_heard(**voter)
+        let is_reachable = |voter: &&ReplicaId| {
+            **voter == self.replica() || !members.voters.contains(voter) || self.is_recently_active(**voter)
         };
-        let heard = next.voters.iter().filter(is_heard);
-        if next.voters != members.voters && heard.count() * 2 <= next.voters.len() {
+        let reachable = next.voters.iter().filter(is_reachable);
+        if next.voters != members.voters && reachable.count() * 2 <= next.voters.len() {
             return Err(Refusal::Members("a quorum of the new voters is not reachable"));
         }
         self.propose_change(&change, next.is_joint())
@@ -85,15 +85,15 @@ impl Driver {
     /// enough.
     pub(super) fn count_silence(&mut self) {
         let members = self.node.raft.prs().iter().filter(|_| self.is_leader());
-        let unheard = members.filter(|(id, it)| **id != self.node.raft.id && !it.recent_active);
+        let unreachable = members.filter(|(id, it)| **id != self.node.raft.id && !it.recent_active);
         let longer = |id: u64| (id, self.silent_ticks.get(&id).map_or(1, |ticks| ticks.saturating_add(1)));
-        self.silent_ticks = unheard.map(|(id, _)| longer(*id)).collect();
+        self.silent_ticks = unreachable.map(|(id, _)| longer(*id)).collect();
     }
 
     /// See [`crate::Group::is_silent`].
     pub(crate) fn is_silent(&self, replica: ReplicaId) -> bool {
         let is_long = |ticks: &u32| *ticks > 2 * self.config.election_ticks;
-        !self.has_heard(replica) && self.silent_ticks.get(&replica.0).is_some_and(is_long)
+        !self.is_recently_active(replica) && self.silent_ticks.get(&replica.0).is_some_and(is_long)
     }
 
     /// Where the log ended half an election timeout ago.
@@ -152,10 +152,10 @@ impl Driver {
         let mut events = Vec::new();
         for entry in entries.iter().filter(|entry| kind_of(entry) == EntryKind::Configuration) {
             let (change, joint) = Change::decode(&entry.data).expect("a change was read before it was taken");
-            let members = self.members().after(&change).expect("a leader proposes only what may be");
+            let members = self.members().after(&change).expect("a leader proposes only valid changes");
             let conf = self.node.apply_conf_change(&change.of_library(joint));
-            let conf = conf.expect("the library takes what may be");
-            assert_eq!(Membership::of_conf_state(&conf), members, "the library agrees on the members");
+            let conf = conf.expect("raft-rs accepts valid changes");
+            assert_eq!(Membership::of_conf_state(&conf), members, "raft-rs agrees on the members");
             self.node.mut_store().change(entry.index, members.clone());
             events.push(Event::Members { index: entry.index, membership: members });
         }
@@ -164,7 +164,7 @@ impl Driver {
 
     /// Steps down if this leader is no longer a voter. It was elected as a voter with the change already in its log, so
     /// the change could not be rejected.
-    pub(super) fn leave_office(&mut self) {
+    pub(super) fn step_down_if_not_voter(&mut self) {
         if self.is_leader() && !self.members().voters.contains(&self.replica()) && !self.members().is_joint()
         {
             let term = self.node.raft.term;
@@ -184,13 +184,13 @@ impl Driver {
         Some(raft.raft_log.last_index().saturating_sub(progress.matched))
     }
 
-    /// See [`crate::Group::heir`].
-    pub(crate) fn heir(&self) -> Option<ReplicaId> {
+    /// See [`crate::Group::transferee`].
+    pub(crate) fn transferee(&self) -> Option<ReplicaId> {
         self.node.raft.lead_transferee.map(ReplicaId)
     }
 
-    /// See [`crate::Group::has_heard`].
-    pub(crate) fn has_heard(&self, replica: ReplicaId) -> bool {
+    /// See [`crate::Group::is_recently_active`].
+    pub(crate) fn is_recently_active(&self, replica: ReplicaId) -> bool {
         self.node.raft.prs().get(replica.0).is_some_and(|progress| progress.recent_active)
     }
 

@@ -40,7 +40,7 @@ use crate::log_store::LogStore;
 use crate::membership::Membership;
 use crate::mutants;
 use crate::types::{Config, Event, Input, LogId, Outgoing, Output, ReplicaId, Role};
-use crate::wire::Haste;
+use crate::wire::Urgency;
 
 /// An output whose records are not yet durable.
 #[derive(Debug)]
@@ -118,7 +118,7 @@ pub(crate) struct Driver {
     /// Outgoing messages that bypass raft-rs: digests and reads.
     own_words: Vec<Outgoing>,
     /// Urgency of the reads for which no confirmation round has started.
-    reads_wait: Haste,
+    reads_wait: Urgency,
     /// Number of read index requests received from other replicas.
     reads_asked: u64,
     /// See [`crate::Group::take_applied_entries`].
@@ -141,7 +141,7 @@ impl Driver {
                 self.tick();
                 Ok(())
             }
-            Input::Stir => {
+            Input::Wake => {
                 self.on_peer_change();
                 Ok(())
             }
@@ -151,7 +151,7 @@ impl Driver {
                 self.campaign();
                 Ok(())
             }
-            Input::Carrying { to, upto } => {
+            Input::SnapshotStarted { to, upto } => {
                 self.carried.insert(to, upto);
                 Ok(())
             }
@@ -160,8 +160,8 @@ impl Driver {
                 self.compact();
                 Ok(())
             }
-            Input::ReadIndex { id } => self.read_index(id, Haste::Now),
-            Input::AskHowFar { id } => self.read_index(id, Haste::None),
+            Input::ReadIndex { id } => self.read_index(id, Urgency::Now),
+            Input::LazyReadIndex { id } => self.read_index(id, Urgency::None),
             Input::TransferTo { replica } => self.transfer_to(replica),
             Input::ChangeMembers(changes) => self.change_members(changes),
             Input::Install { id, membership } => self.install(id, &membership),
@@ -216,7 +216,7 @@ impl Driver {
         }
         self.end_change();
         self.hand_on();
-        if std::mem::replace(&mut self.reads_wait, Haste::None) == Haste::Now {
+        if std::mem::replace(&mut self.reads_wait, Urgency::None) == Urgency::Now {
             self.node.ping();
         }
         let mut output = Output { records: std::mem::take(&mut self.records), ..Output::default() };

@@ -40,7 +40,7 @@ use crate::membership::Membership;
 use crate::mutants;
 use crate::summary::LogSummary;
 use crate::types::{Config, LogId, ReplicaId};
-use crate::wire::Haste;
+use crate::wire::Urgency;
 
 impl Driver {
     /// Opens a replica; see [`crate::Group::open`].
@@ -72,8 +72,8 @@ impl Driver {
         Ok(summary)
     }
 
-    /// See [`crate::Group::open_blank`].
-    pub(crate) fn open_blank(config: Config, unverified: UnverifiedTail) -> Result<Self, Error> {
+    /// See [`crate::Group::open_wiped`].
+    pub(crate) fn open_wiped(config: Config, unverified: UnverifiedTail) -> Result<Self, Error> {
         check_config(&config)?;
         let group = config.group;
         let opened =
@@ -146,7 +146,7 @@ impl Driver {
             forked: BTreeSet::new(),
             idle_state: IdleState::default(),
             own_words: Vec::new(),
-            reads_wait: Haste::None,
+            reads_wait: Urgency::None,
             reported_durable: BTreeMap::new(),
             compact_wanted: compact_wanted(replica, applied),
             installing: None,

@@ -9,25 +9,26 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use super::Driver;
 use crate::error::Refusal;
 use crate::types::{Event, Outgoing, ReplicaId, Role};
-use crate::wire::{self, Haste};
+use crate::wire::{self, Urgency};
 
 /// Size of one number in a read context. A local read has one number and a forwarded read three.
 const NUMBER_BYTES: usize = 8;
 
 impl Driver {
-    pub(super) fn read_index(&mut self, id: u64, haste: Haste) -> Result<(), Refusal> {
+    pub(super) fn read_index(&mut self, id: u64, urgency: Urgency) -> Result<(), Refusal> {
         if self.role() == Role::Established {
-            self.ask_quorum(id.to_be_bytes().to_vec(), haste);
+            self.request_read_index(id.to_be_bytes().to_vec(), urgency);
             return Ok(());
         }
         let leader = self.leader().filter(|leader| *leader != self.replica());
         let to = leader.ok_or(Refusal::NotEstablished)?;
-        self.own_words.push(Outgoing { to, bytes: wire::encode_ask_read(self.config.group, to, id, haste) });
+        self.own_words
+            .push(Outgoing { to, bytes: wire::encode_ask_read(self.config.group, to, id, urgency) });
         Ok(())
     }
 
     /// Handles a read index request forwarded by another replica.
-    pub(super) fn asked_read(&mut self, from: ReplicaId, read: u64, haste: Haste) -> Result<(), Refusal> {
+    pub(super) fn asked_read(&mut self, from: ReplicaId, read: u64, urgency: Urgency) -> Result<(), Refusal> {
         if !self.members().contains(from) {
             return Err(Refusal::UnknownSender);
         }
@@ -36,19 +37,19 @@ impl Driver {
         }
         // The request may be duplicated. Confirming the first copy must not confirm reads that arrived between the two.
         self.reads_asked += 1;
-        self.ask_quorum([from.0, read, self.reads_asked].map(u64::to_be_bytes).concat(), haste);
+        self.request_read_index([from.0, read, self.reads_asked].map(u64::to_be_bytes).concat(), urgency);
         Ok(())
     }
 
     /// Queues a read. One round of heartbeats confirms all reads since the last round. It goes out with the next output
     /// or, if no caller is waiting, as the next regular heartbeat.
-    fn ask_quorum(&mut self, numbers: Vec<u8>, haste: Haste) {
+    fn request_read_index(&mut self, numbers: Vec<u8>, urgency: Urgency) {
         let raft = &mut self.node.raft;
         if raft.prs().is_singleton() {
             return self.node.read_index(numbers);
         }
-        if haste == Haste::Now {
-            self.reads_wait = haste;
+        if urgency == Urgency::Now {
+            self.reads_wait = urgency;
         }
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgReadIndex);
@@ -58,7 +59,12 @@ impl Driver {
     }
 
     /// Handles a leader's read index response.
-    pub(super) fn heard_read(&mut self, from: ReplicaId, id: u64, index: u64) -> Result<(), Refusal> {
+    pub(super) fn on_read_index_response(
+        &mut self,
+        from: ReplicaId,
+        id: u64,
+        index: u64,
+    ) -> Result<(), Refusal> {
         if !self.members().contains(from) {
             return Err(Refusal::UnknownSender);
         }

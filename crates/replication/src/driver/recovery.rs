@@ -6,7 +6,7 @@
 //! 1. Terms and votes get a durability marker before they are sent ([`Driver::proof`]).
 //! 2. A recovering replica restarts in the next term (`open`).
 //! 3. An election that relies on its vote needs a larger quorum ([`elects`]).
-//! 4. Recovery ends with an entry from a leader elected that way ([`Driver::is_doubtful`]).
+//! 4. Recovery ends with an entry from a leader elected that way ([`Driver::is_recovering`]).
 //!
 //! The rules never block a group whose replicas are all up. A disk that drops synced writes may leave a short
 //! log without a torn tail; heartbeats reveal that ([`Driver::refused`]). A wiped replica
@@ -40,22 +40,22 @@ impl Ballot {
             .filter(|(voter, _)| half.contains(voter))
             .map(|(_, recovering)| recovering)
             .collect();
-        let firm = votes.iter().filter(|recovering| !**recovering).count();
-        elects(half.len(), votes.len(), firm)
+        let verified = votes.iter().filter(|recovering| !**recovering).count();
+        elects(half.len(), votes.len(), verified)
     }
 }
 
-/// Whether `votes` win an election among `voters`, when `firm` of them are from replicas that are not
+/// Whether `votes` win an election among `voters`, when `verified` of them are from replicas that are not
 /// recovering.
 ///
 /// A majority of firm votes shares a voter with every earlier commit quorum, and that voter still has the
 /// entry. Otherwise the votes must share two voters with every majority, because one of the two may have lost
 /// it. A sole voter has to be trusted. It is recovering only as one half of a joint configuration, whose
 /// commits the other half also has.
-fn elects(voters: usize, votes: usize, firm: usize) -> bool {
+fn elects(voters: usize, votes: usize, verified: usize) -> bool {
     let majority = voters / 2 + 1;
     let shares_two_with_any_majority = voters + 2 - majority;
-    firm >= majority || votes >= shares_two_with_any_majority.clamp(majority, voters.max(majority))
+    verified >= majority || votes >= shares_two_with_any_majority.clamp(majority, voters.max(majority))
 }
 
 impl UnverifiedTail {
@@ -88,15 +88,15 @@ impl Driver {
     pub(super) fn proof(&self) -> SyncLevel {
         let is_heard = self.is_below_floor() || !self.members().is_only_voter(self.replica());
         if is_heard && !mutants::active("vote-leaves-unvouched") {
-            SyncLevel::Vouched
+            SyncLevel::MarkedDurable
         } else {
             SyncLevel::Synced
         }
     }
 
-    /// See [`crate::Group::is_doubtful`]. An entry of a later term ends recovery: its leader was elected
+    /// See [`crate::Group::is_recovering`]. An entry of a later term ends recovery: its leader was elected
     /// without relying on the lost tail, and the entry follows anything committed there.
-    pub(crate) fn is_doubtful(&self) -> bool {
+    pub(crate) fn is_recovering(&self) -> bool {
         self.unverified.lasts_at(self.node.store().last())
     }
 
@@ -158,7 +158,7 @@ impl Driver {
         }
         let recovering = recovering && !mutants::active("doubtful-vote-counts-in-full");
         self.ballot.0.insert(vote.from, (recovering, vote));
-        let own = (self.replica(), self.is_doubtful());
+        let own = (self.replica(), self.is_recovering());
         // Consecutive memberships share a half, so each half is checked separately.
         if !self.members().halves().all(|half| self.ballot.elects(half, own)) {
             return Vec::new();
@@ -181,11 +181,11 @@ mod tests {
     #[test]
     fn election_needs_a_firm_majority_or_two_voters_in_common_with_every_majority() {
         // Voters, then the votes needed without and with recovering replicas.
-        for (voters, firm, any) in [(2, 2, 2), (3, 2, 3), (4, 3, 3), (5, 3, 4), (7, 4, 5), (9, 5, 6)] {
+        for (voters, verified, any) in [(2, 2, 2), (3, 2, 3), (4, 3, 3), (5, 3, 4), (7, 4, 5), (9, 5, 6)] {
             for votes in 1..=voters {
-                assert_eq!(elects(voters, votes, votes), votes >= firm, "{votes} of {voters}");
-                assert_eq!(elects(voters, votes, 0), votes >= any, "{votes} doubtful of {voters}");
-                assert_eq!(elects(voters, votes, votes - 1), votes > firm || votes >= any);
+                assert_eq!(elects(voters, votes, votes), votes >= verified, "{votes} of {voters}");
+                assert_eq!(elects(voters, votes, 0), votes >= any, "{votes} recovering of {voters}");
+                assert_eq!(elects(voters, votes, votes - 1), votes > verified || votes >= any);
             }
         }
     }

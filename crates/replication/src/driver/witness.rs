@@ -31,9 +31,9 @@ const RESERVE_PARTS: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Full {
     /// The value reported by a leader.
-    heard: u64,
+    reported: u64,
     /// Upper bound on the value sent to a witness by this or any earlier leader.
-    told: u64,
+    announced: u64,
     /// Witnesses whose latest response reported them full. There can be two while one replaces the other.
     witnesses: BTreeSet<ReplicaId>,
     /// Leadership transfers that this witness has attempted, per voter.
@@ -43,14 +43,14 @@ pub(super) struct Full {
 impl Full {
     /// Earlier leaders cannot have reported more than this replica's last index.
     pub(super) fn begin_term(&mut self, last: u64) {
-        self.told = last;
+        self.announced = last;
         self.witnesses.clear();
         self.asked.clear();
     }
 
     /// Records whether a member's response reports it full.
-    pub(super) fn heard_of_room(&mut self, from: ReplicaId, said: Extra) {
-        if said.full && from.is_witness() {
+    pub(super) fn on_capacity_report(&mut self, from: ReplicaId, reported: Extra) {
+        if reported.full && from.is_witness() {
             self.witnesses.insert(from);
         } else {
             self.witnesses.remove(&from);
@@ -74,12 +74,13 @@ impl Driver {
 
     pub(super) fn in_full_now(&self) -> u64 {
         if !self.is_leader() {
-            return self.full.heard;
+            return self.full.reported;
         }
         let members = self.members();
         // Include learners pending promotion, which could not get entries compacted in the meantime.
         let learners = members.learners.iter().filter(|learner| {
-            (self.has_heard(**learner) && self.has_caught_up(**learner)) || self.is_being_promoted(**learner)
+            (self.is_recently_active(**learner) && self.has_caught_up(**learner))
+                || self.is_being_promoted(**learner)
         });
         let with_state = members.halves().flatten().chain(learners).filter(|member| !member.is_witness());
         with_state.map(|member| self.marked_durable_by(*member)).min().unwrap_or(0)
@@ -100,18 +101,18 @@ impl Driver {
     }
 
     /// Returns [`Self::in_full_now`] and records it as sent to peers.
-    pub(super) fn say_in_full(&mut self) -> u64 {
+    pub(super) fn announce_in_full(&mut self) -> u64 {
         let in_full = self.in_full_now();
-        self.full.told = self.full.told.max(in_full);
+        self.full.announced = self.full.announced.max(in_full);
         in_full
     }
 
     /// Handles a leader's `in_full` index.
-    pub(super) fn heard_in_full(&mut self, upto: u64) {
-        if upto <= self.full.heard {
+    pub(super) fn on_in_full(&mut self, upto: u64) {
+        if upto <= self.full.reported {
             return;
         }
-        self.full.heard = upto;
+        self.full.reported = upto;
         if self.is_witness() && (self.is_full() || self.compact_wanted <= upto) {
             self.compact();
         }
@@ -126,18 +127,18 @@ impl Driver {
             && members.voters.contains(&self.replica())
             && (members.voters.len(), with_state) == (3, 2)
             && members.learners.iter().all(|learner| learner.is_witness());
-        index <= self.in_full_now() || (is_third && index > self.last().index && !self.is_doubtful())
+        index <= self.in_full_now() || (is_third && index > self.last().index && !self.is_recovering())
     }
 
     /// Whether a future voter has every entry that a witness may have compacted.
-    pub(super) fn has_what_witnesses_lack(&self, replica: ReplicaId) -> bool {
+    pub(super) fn covers_witness_compaction(&self, replica: ReplicaId) -> bool {
         let has_witness = self.members().members().iter().any(|member| member.is_witness());
-        !has_witness || replica.is_witness() || self.matched_by(replica) >= self.full.told
+        !has_witness || replica.is_witness() || self.matched_by(replica) >= self.full.announced
     }
 
     /// Whether a replica can accept the entry that promotes it. A witness that lags even slightly may have no space for
     /// it, and would never free any while a voter is lost.
-    pub(super) fn has_room_to_vote(&self, replica: ReplicaId) -> bool {
+    pub(super) fn can_accept_promotion(&self, replica: ReplicaId) -> bool {
         let has_room =
             self.matched_by(replica) >= self.recent_end() && !self.full.witnesses.contains(&replica);
         !replica.is_witness() || has_room || mutants::active("full-witness-becomes-a-voter")
@@ -190,14 +191,17 @@ impl Driver {
         if !leads || mutants::active("witness-keeps-its-office") {
             return;
         }
-        let heirs = self.members().voters.iter().filter(|voter| !voter.is_witness());
-        let answers = heirs.filter_map(|heir| Some((raft.prs().get(heir.0)?, heir.0)));
+        let successors = self.members().voters.iter().filter(|voter| !voter.is_witness());
+        let answers = successors.filter_map(|successor| Some((raft.prs().get(successor.0)?, successor.0)));
         // A voter may have failed since it responded, so try each in turn.
-        let worth = |matched: u64, heir: u64| (Reverse(self.full.asked.get(&heir).copied()), matched);
-        let best = answers.filter(|(it, _)| it.matched > 0).max_by_key(|(it, heir)| worth(it.matched, *heir));
-        if let Some((_, heir)) = best {
-            *self.full.asked.entry(heir).or_default() += 1;
-            self.node.transfer_leader(heir);
+        let worth =
+            |matched: u64, successor: u64| (Reverse(self.full.asked.get(&successor).copied()), matched);
+        let best = answers
+            .filter(|(it, _)| it.matched > 0)
+            .max_by_key(|(it, successor)| worth(it.matched, *successor));
+        if let Some((_, successor)) = best {
+            *self.full.asked.entry(successor).or_default() += 1;
+            self.node.transfer_leader(successor);
         }
     }
 }

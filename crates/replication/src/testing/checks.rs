@@ -58,7 +58,7 @@ pub struct Checks {
     /// The term of the last entry each replica has written, by index.
     terms: BTreeMap<u64, BTreeMap<u64, u64>>,
     /// Each replica's log before it was corrupted.
-    rotted: BTreeMap<u64, MemoryLog>,
+    corrupted: BTreeMap<u64, MemoryLog>,
     /// Memberships by the index at which they take effect.
     members: BTreeMap<u64, Membership>,
 }
@@ -189,8 +189,8 @@ impl Checks {
     }
 
     /// Saves a replica's log before it is corrupted.
-    pub fn on_rot(&mut self, replica: u64, log: &MemoryLog) {
-        self.rotted.insert(replica, log.clone());
+    pub fn on_corruption(&mut self, replica: u64, log: &MemoryLog) {
+        self.corrupted.insert(replica, log.clone());
     }
 
     /// Checks an entry that a replica emits as committed; `logs` are those of all voters.
@@ -215,7 +215,7 @@ impl Checks {
             format!("{replica} gives out {id:?}, next is {next}")
         })?;
         let holds = |(replica, log): &(&u64, &&MemoryLog)| {
-            let had = self.rotted.get(*replica).is_some_and(|log| log.holds(id.index, &bytes));
+            let had = self.corrupted.get(*replica).is_some_and(|log| log.holds(id.index, &bytes));
             had || log.holds(id.index, &bytes)
         };
         let holders: BTreeSet<_> =

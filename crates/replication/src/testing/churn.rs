@@ -5,7 +5,7 @@ use crate::{Input, LogId, MemberChange, Membership, ReplicaId};
 
 /// A snapshot in flight.
 #[derive(Debug, Clone)]
-pub(super) struct Carried {
+pub(super) struct InFlightSnapshot {
     pub(super) to: u64,
     pub(super) id: LogId,
     pub(super) membership: Membership,
@@ -17,10 +17,10 @@ impl Cluster {
         let id = self.leader().filter(|_| self.random.percent(80)).unwrap_or(id);
         match self.random.below(4) {
             0 => {
-                let wishes = self.wishes(id);
-                self.step(id, Input::ChangeMembers(wishes))
+                let changes = self.random_changes(id);
+                self.step(id, Input::ChangeMembers(changes))
             }
-            1 => self.carry(id),
+            1 => self.send_snapshots(id),
             _ if self.carried.is_empty() => Ok(()),
             _ => {
                 let at = self.random.below(self.carried.len());
@@ -30,7 +30,7 @@ impl Cluster {
                     return Ok(());
                 }
                 let to = carried.to;
-                self.bring(carried)?;
+                self.deliver_snapshot(carried)?;
                 // A crash here tests that the snapshot and the log agree on disk.
                 if self.random.percent(10) { self.crash(to) } else { Ok(()) }
             }
@@ -38,17 +38,17 @@ impl Cluster {
     }
 
     /// One or two changes that leave at least three voters, so that no replica holds the only copy.
-    fn wishes(&mut self, id: u64) -> Vec<MemberChange> {
+    fn random_changes(&mut self, id: u64) -> Vec<MemberChange> {
         let members = self.group(id).map(|group| group.members().clone()).unwrap_or_default();
-        let mut wishes = Vec::new();
+        let mut changes = Vec::new();
         let mut voters = members.voters.len();
         for _ in 0..=self.random.below(2) {
             let replica = ReplicaId(self.pick());
             let with_state = members.voters.iter().filter(|voter| !voter.is_witness()).count();
             let is_spare = replica.is_witness() || with_state > 2;
-            let goes = members.voters.contains(&replica) && replica.0 != id && voters > 3 && is_spare;
-            voters -= usize::from(goes);
-            wishes.push(match (goes, members.learners.contains(&replica)) {
+            let is_removed = members.voters.contains(&replica) && replica.0 != id && voters > 3 && is_spare;
+            voters -= usize::from(is_removed);
+            changes.push(match (is_removed, members.learners.contains(&replica)) {
                 (true, _) if self.random.percent(50) => MemberChange::Learner(replica),
                 (true, _) => MemberChange::Remove(replica),
                 (false, true) if self.random.percent(20) => MemberChange::Remove(replica),
@@ -57,11 +57,11 @@ impl Cluster {
                 (false, false) => MemberChange::Learner(replica),
             });
         }
-        wishes
+        changes
     }
 
     /// Sends the leader's snapshot to every member that needs one.
-    pub(super) fn carry(&mut self, id: u64) -> Result<(), Violation> {
+    pub(super) fn send_snapshots(&mut self, id: u64) -> Result<(), Violation> {
         let wants = self.group(id).map(|group| group.wants_snapshot()).unwrap_or_default();
         for (to, at_least) in wants {
             let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
@@ -71,16 +71,16 @@ impl Cluster {
             let (state, group) = (replica.checkpoint, replica.group.as_ref());
             let membership = group.and_then(|group| group.members_at(state.index)).cloned();
             if let Some(membership) = membership.filter(|_| state.index >= at_least) {
-                self.carried.push(Carried { to: to.0, id: state, membership });
-                self.input(id, Input::Carrying { to, upto: state.index })?;
+                self.carried.push(InFlightSnapshot { to: to.0, id: state, membership });
+                self.input(id, Input::SnapshotStarted { to, upto: state.index })?;
             }
         }
         Ok(())
     }
 
     /// Delivers a snapshot.
-    pub(super) fn bring(&mut self, carried: Carried) -> Result<(), Violation> {
-        let Carried { to, id, membership } = carried;
+    pub(super) fn deliver_snapshot(&mut self, carried: InFlightSnapshot) -> Result<(), Violation> {
+        let InFlightSnapshot { to, id, membership } = carried;
         let Some(group) = self.group(to) else { return Ok(()) };
         if group.step(Input::Install { id, membership }).is_ok()
             && let Some(replica) = self.replicas.get_mut(&to)

@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use bytes::Bytes;
 use storage::{GroupKey, Record};
 
-use super::churn::Carried;
+use super::churn::InFlightSnapshot;
 use super::{Checks, MemoryLog, Random, Violation};
 use crate::{
     Config, CorruptReplica, Error, Event, Group, Input, LogId, Outgoing, Output, ReplicaId, Role, SyncLevel,
@@ -25,7 +25,7 @@ pub struct Faults {
     /// One replica crashes.
     pub crash: usize,
     /// A crash also corrupts the last synced write, unless another replica has lost data.
-    pub rot: usize,
+    pub corruption: usize,
     /// All replicas lose power.
     pub power_cut: usize,
     /// A one-way link is cut or restored.
@@ -40,10 +40,18 @@ pub struct Faults {
 impl Faults {
     /// No faults.
     pub const NONE: Self =
-        Self { lost: 0, doubled: 0, crash: 0, rot: 0, power_cut: 0, links: 0, alone: 0, members: 0 };
+        Self { lost: 0, doubled: 0, crash: 0, corruption: 0, power_cut: 0, links: 0, alone: 0, members: 0 };
     /// All faults, with fixed membership.
-    pub const SOME: Self =
-        Self { lost: 50, doubled: 50, crash: 4, rot: 300, power_cut: 1, links: 5, alone: 1, members: 0 };
+    pub const SOME: Self = Self {
+        lost: 50,
+        doubled: 50,
+        crash: 4,
+        corruption: 300,
+        power_cut: 1,
+        links: 5,
+        alone: 1,
+        members: 0,
+    };
     /// All faults, plus membership changes.
     pub const CHURN: Self = Self { members: 150, ..Self::SOME };
 }
@@ -54,12 +62,12 @@ pub(super) struct Replica {
     pub(super) group: Option<Group>,
     pub(super) log: MemoryLog,
     /// Set if its log is corrupt; it stays down until a candidate covers it.
-    pub(super) suspect: Option<CorruptReplica>,
+    pub(super) corrupt: Option<CorruptReplica>,
     /// The newest output that was written, and the newest that a sync has covered.
     written: u64,
     synced: u64,
     /// Writes since the last sync need a durability marker.
-    vouch: bool,
+    needs_marker: bool,
     /// The last emitted entry, and the last that a restart need not replay.
     pub(super) emitted: LogId,
     pub(super) checkpoint: LogId,
@@ -86,9 +94,9 @@ pub struct Cluster {
     pub(super) all: Vec<ReplicaId>,
     pub(super) replicas: BTreeMap<u64, Replica>,
     pub(super) network: Vec<(u64, Outgoing)>,
-    pub(super) carried: Vec<Carried>,
+    pub(super) carried: Vec<InFlightSnapshot>,
     /// A snapshot transfer's duration and elapsed time, in ticks.
-    pub(super) carrying_ticks: (usize, usize),
+    pub(super) snapshot_ticks: (usize, usize),
     installed: usize,
     /// Read index responses: replica, read id and index.
     reads: Vec<(u64, u64, u64)>,
@@ -97,7 +105,7 @@ pub struct Cluster {
     pub(super) checks: Checks,
     proposed: u64,
     /// The replica that has lost something durable.
-    rotted: Option<u64>,
+    corrupted: Option<u64>,
     /// Whether the current input reports a completed sync.
     answering: bool,
     digest: u64,
@@ -134,12 +142,12 @@ impl Cluster {
             replicas: BTreeMap::new(),
             network: Vec::new(),
             carried: Vec::new(),
-            carrying_ticks: (0, 0),
+            snapshot_ticks: (0, 0),
             installed: 0,
             reads: Vec::new(),
             cut: Vec::new(),
             proposed: 0,
-            rotted: None,
+            corrupted: None,
             answering: false,
             digest: 0,
         };
@@ -147,10 +155,10 @@ impl Cluster {
             let replica = Replica {
                 group: None,
                 log: MemoryLog::default(),
-                suspect: None,
+                corrupt: None,
                 written: 0,
                 synced: 0,
-                vouch: false,
+                needs_marker: false,
                 emitted: LogId::default(),
                 checkpoint: LogId::default(),
                 staged: None,
@@ -283,7 +291,7 @@ impl Cluster {
 
     pub(super) fn start(&mut self, id: u64) -> Result<(), Violation> {
         let config = self.config(id);
-        let may_start = |replica: &&mut Replica| replica.group.is_none() && replica.suspect.is_none();
+        let may_start = |replica: &&mut Replica| replica.group.is_none() && replica.corrupt.is_none();
         let Some(replica) = self.replicas.get_mut(&id).filter(may_start) else { return Ok(()) };
         let compacted = replica.log.durable().map(Group::compacted);
         if let Some(staged) = replica.staged.take()
@@ -302,25 +310,25 @@ impl Cluster {
         let (members, checkpoint) = (group.members().clone(), replica.checkpoint);
         replica.group = Some(group);
         (replica.written, replica.synced, replica.emitted) = (0, 0, checkpoint);
-        replica.vouch = false;
+        replica.needs_marker = false;
         self.checks.on_members(id, checkpoint.index, &members)?;
         self.take_outputs(id)
     }
 
     /// Crashes a replica. It stays down until restarted.
     pub fn crash(&mut self, id: u64) -> Result<(), Violation> {
-        let rots = self.random.per_mille(self.faults.rot) && self.may_rot(id);
+        let corrupts = self.random.per_mille(self.faults.corruption) && self.may_corrupt(id);
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
         replica.group = None;
         replica.emitted = replica.checkpoint;
         let pending = replica.log.pending();
         let kept = self.random.below(pending + 1);
         let torn = kept < pending && self.random.percent(50);
-        match replica.log.rotted().filter(|log| rots && log.holds_id(replica.checkpoint)) {
-            Some(rotted) => {
-                self.checks.on_rot(id, &replica.log);
-                self.rotted = Some(id);
-                replica.log = rotted;
+        match replica.log.with_corrupt_tail().filter(|log| corrupts && log.holds_id(replica.checkpoint)) {
+            Some(corrupted) => {
+                self.checks.on_corruption(id, &replica.log);
+                self.corrupted = Some(id);
+                replica.log = corrupted;
             }
             None => {
                 replica.log.crash(kept);
@@ -333,13 +341,14 @@ impl Cluster {
     }
 
     /// Keeps within the fault model: only one replica at a time may lose acknowledged entries, and never a sole voter.
-    fn may_rot(&self, id: u64) -> bool {
+    fn may_corrupt(&self, id: u64) -> bool {
         let sound = |id| {
             let group = self.replicas.get(&id).and_then(|replica| replica.group.as_ref());
-            group.is_some_and(|group| !group.is_doubtful())
+            group.is_some_and(|group| !group.is_recovering())
         };
         // What only one voter has acknowledged is lost with it.
-        self.checks.least_voters() > 1 && self.rotted.is_none_or(|rotted| rotted == id || sound(rotted))
+        self.checks.least_voters() > 1
+            && self.corrupted.is_none_or(|corrupted| corrupted == id || sound(corrupted))
     }
 
     pub(super) fn step(&mut self, id: u64, input: Input) -> Result<(), Violation> {
@@ -368,8 +377,8 @@ impl Cluster {
         let Some(replica) = self.replicas.get_mut(&id).filter(|replica| replica.group.is_some()) else {
             return Ok(());
         };
-        if std::mem::take(&mut replica.vouch) {
-            replica.log.vouch()
+        if std::mem::take(&mut replica.needs_marker) {
+            replica.log.mark_durable()
         } else {
             replica.log.sync()
         }
@@ -399,7 +408,7 @@ impl Cluster {
     }
 
     pub(super) fn hand_over(&mut self, from: u64, message: Outgoing) -> Result<(), Violation> {
-        self.tell_suspect(from, &message)?;
+        self.step_corrupt_replica(from, &message)?;
         self.step(message.to.0, Input::Message { from: ReplicaId(from), bytes: message.bytes })
     }
 
@@ -439,7 +448,7 @@ impl Cluster {
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
         replica.log.append(&output.records);
         replica.written = replica.written.max(output.number);
-        replica.vouch |= output.proof == SyncLevel::Vouched;
+        replica.needs_marker |= output.proof == SyncLevel::MarkedDurable;
         self.network.extend(output.messages.into_iter().map(|message| (id, message)));
         output.events.into_iter().try_for_each(|event| self.on_event(id, event))
     }
@@ -526,10 +535,10 @@ impl Cluster {
     }
 
     /// Crashes a replica and corrupts its last synced write.
-    pub fn rot(&mut self, id: u64) -> Result<(), Violation> {
-        let rot = std::mem::replace(&mut self.faults.rot, 1000);
+    pub fn inject_corruption(&mut self, id: u64) -> Result<(), Violation> {
+        let corruption_rate = std::mem::replace(&mut self.faults.corruption, 1000);
         self.crash(id)?;
-        self.faults.rot = rot;
+        self.faults.corruption = corruption_rate;
         Ok(())
     }
 
@@ -539,7 +548,7 @@ impl Cluster {
     }
 
     /// Marks the tail of a stopped replica's log as truncated.
-    pub fn doubt(&mut self, id: u64) {
+    pub fn mark_tail_unverified(&mut self, id: u64) {
         if let Some(replica) = self.replicas.get_mut(&id) {
             replica.log.cut();
         }

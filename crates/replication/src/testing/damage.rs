@@ -11,8 +11,8 @@ impl Cluster {
         self.crash(id)?;
         let group = self.config(id).group;
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(false) };
-        replica.suspect = replica.log.remains().and_then(|remains| CorruptReplica::of(group, &remains));
-        Ok(replica.suspect.is_some())
+        replica.corrupt = replica.log.remains().and_then(|remains| CorruptReplica::of(group, &remains));
+        Ok(replica.corrupt.is_some())
     }
 
     /// Opens a replica outside the cluster from a copy of this one's current disk, ignoring checkpoints.
@@ -21,20 +21,20 @@ impl Cluster {
     }
 
     /// The corrupt replicas that have not been wiped yet.
-    pub fn suspects(&self) -> Vec<u64> {
-        self.replicas.iter().filter(|(_, replica)| replica.suspect.is_some()).map(|(id, _)| *id).collect()
+    pub fn corrupt_replicas(&self) -> Vec<u64> {
+        self.replicas.iter().filter(|(_, replica)| replica.corrupt.is_some()).map(|(id, _)| *id).collect()
     }
 
     /// Handles a message for a corrupt replica as the server does.
-    pub(super) fn tell_suspect(&mut self, from: u64, message: &Outgoing) -> Result<(), Violation> {
+    pub(super) fn step_corrupt_replica(&mut self, from: u64, message: &Outgoing) -> Result<(), Violation> {
         let id = message.to.0;
         let Some(replica) = self.replicas.get_mut(&id) else { return Ok(()) };
         let is_covered =
-            |suspect: &mut CorruptReplica| suspect.is_covered_by(ReplicaId(from), message.bytes.clone());
-        let Some(suspect) = replica.suspect.take_if(is_covered) else { return Ok(()) };
-        self.checks.on_rot(id, &replica.log);
+            |corrupt: &mut CorruptReplica| corrupt.is_covered_by(ReplicaId(from), message.bytes.clone());
+        let Some(corrupt) = replica.corrupt.take_if(is_covered) else { return Ok(()) };
+        self.checks.on_corruption(id, &replica.log);
         (replica.checkpoint, replica.staged) = (LogId::default(), None);
-        self.begin(id, Group::open_blank(self.config(id), suspect))?;
+        self.begin(id, Group::open_wiped(self.config(id), corrupt))?;
         // WAL appends are atomic, but the in-memory log could keep a prefix.
         self.sync(id)
     }

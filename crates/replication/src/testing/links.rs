@@ -24,7 +24,7 @@ impl Cluster {
     }
 
     /// Restores all links.
-    pub fn mend(&mut self) {
+    pub fn heal_links(&mut self) {
         self.cut.clear();
     }
 }

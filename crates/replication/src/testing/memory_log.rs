@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use storage::log::Tail;
-use storage::{GroupLog, Record, Remains};
+use storage::{GroupLog, Record, SurvivingTail};
 
 use crate::format::{EntryBytes, StateBytes, kind_of};
 use crate::types::{EntryKind, LogId};
@@ -41,7 +41,7 @@ impl MemoryLog {
     }
 
     /// Syncs and writes a durability marker.
-    pub fn vouch(&mut self) {
+    pub fn mark_durable(&mut self) {
         self.sync();
         self.before = None;
     }
@@ -61,15 +61,19 @@ impl MemoryLog {
     }
 
     /// The log after corruption of the last synced records, which look like a torn tail if they have no marker.
-    pub fn rotted(&self) -> Option<Self> {
+    pub fn with_corrupt_tail(&self) -> Option<Self> {
         let durable = self.before.clone().map(|log| GroupLog { tail: Tail::Cut, ..log })?;
         Some(Self { durable: Some(durable), ..Self::default() })
     }
 
     /// What a restart would find after mid-log corruption.
-    pub fn remains(&self) -> Option<Remains> {
+    pub fn remains(&self) -> Option<SurvivingTail> {
         let log = self.durable.as_ref()?;
-        Some(Remains { state: log.state.clone()?, index: log.last(), entry: log.entries.last()?.clone() })
+        Some(SurvivingTail {
+            state: log.state.clone()?,
+            index: log.last(),
+            entry: log.entries.last()?.clone(),
+        })
     }
 
     /// Number of unsynced records.

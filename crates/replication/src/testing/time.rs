@@ -49,9 +49,9 @@ impl Cluster {
         &mut self,
         mut happens: impl FnMut(&mut Self, u64) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
-        self.carrying_ticks.1 += 1;
+        self.snapshot_ticks.1 += 1;
         for id in self.all.clone() {
-            self.carry_on(id.0)?;
+            self.advance_snapshots(id.0)?;
             self.tick(id.0)?;
             happens(self, id.0)?;
             self.sync(id.0)?;
@@ -70,18 +70,18 @@ impl Cluster {
     }
 
     /// Makes each snapshot transfer take this many ticks, during which no other starts.
-    pub fn carry_slowly(&mut self, ticks: usize) {
-        self.carrying_ticks.0 = ticks;
+    pub fn set_snapshot_ticks(&mut self, ticks: usize) {
+        self.snapshot_ticks.0 = ticks;
     }
 
-    fn carry_on(&mut self, id: u64) -> Result<(), Violation> {
+    fn advance_snapshots(&mut self, id: u64) -> Result<(), Violation> {
         if self.carried.is_empty() {
-            self.carrying_ticks.1 = 0;
-            self.carry(id)?;
+            self.snapshot_ticks.1 = 0;
+            self.send_snapshots(id)?;
         }
-        let (takes, over) = self.carrying_ticks;
+        let (takes, over) = self.snapshot_ticks;
         let arrived = if over < takes { Vec::new() } else { std::mem::take(&mut self.carried) };
-        arrived.into_iter().try_for_each(|carried| self.bring(carried))
+        arrived.into_iter().try_for_each(|carried| self.deliver_snapshot(carried))
     }
 
     fn converged(&mut self) -> bool {

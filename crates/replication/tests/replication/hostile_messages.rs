@@ -43,12 +43,12 @@ impl Node {
             if output.number > 0 {
                 self.log.sync();
                 let answered = self.group.step(Input::Persisted { number: output.number });
-                answered.expect("a number that was given out");
+                answered.expect("an issued number");
             }
         }
         assert_eq!(self.group.stopped(), None);
         let next = self.given_out.iter().zip(1..).find(|(entry, index)| entry.id.index != *index);
-        assert_eq!(next, None, "what was given out has no gaps and no second thoughts");
+        assert_eq!(next, None, "emitted entries have no gaps and never change");
         messages
     }
 }

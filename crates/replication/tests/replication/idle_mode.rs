@@ -15,7 +15,7 @@ fn run_until_idle(cluster: &mut Cluster) -> usize {
 /// An idle cluster, with its leader and term.
 fn unused(seed: u64) -> (Cluster, u64, u64) {
     let mut cluster = Cluster::new(seed, 3, Faults::NONE).expect("a new cluster starts");
-    cluster.converge().expect("nothing is in the way");
+    cluster.converge().expect("nothing blocks it");
     cluster.rest(20).expect("nothing happens");
     assert_eq!(run_until_idle(&mut cluster), 3);
     let leader = cluster.leader().expect("it has converged");
@@ -51,7 +51,7 @@ fn failed_leader_is_replaced_at_normal_speed_after_a_disconnect() {
         let (mut cluster, leader, _) = unused(seed);
         cluster.crash(leader).unwrap();
         for other in (1..=3).filter(|other| *other != leader) {
-            cluster.input(other, Input::Stir).unwrap();
+            cluster.input(other, Input::Wake).unwrap();
         }
         cluster.rest(ELECTION).unwrap();
         assert!(cluster.leader().is_some(), "seed {seed}");
@@ -64,7 +64,7 @@ fn failed_leader_is_replaced_without_a_disconnect_notification() {
         let (mut cluster, leader, _) = unused(seed);
         cluster.crash(leader).unwrap();
         cluster.rest(ELECTION).unwrap();
-        assert_eq!(cluster.leader(), None, "seed {seed}: they doze");
+        assert_eq!(cluster.leader(), None, "seed {seed}: they are in idle mode");
         cluster.rest(ELECTION * SLOWLY).unwrap();
         assert!(cluster.leader().is_some(), "seed {seed}");
     }
@@ -74,7 +74,7 @@ fn failed_leader_is_replaced_without_a_disconnect_notification() {
 fn replica_that_wakes_alone_does_not_disrupt_the_group() {
     for seed in 0..20 {
         let (mut cluster, leader, term) = unused(seed);
-        cluster.input(leader % 3 + 1, Input::Stir).unwrap();
+        cluster.input(leader % 3 + 1, Input::Wake).unwrap();
         cluster.rest(ELECTION * SLOWLY).unwrap();
         assert_eq!(
             cluster.group(leader).map(|group| (group.role(), group.term())),

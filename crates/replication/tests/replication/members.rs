@@ -10,7 +10,7 @@ const PEACE: Faults = Faults { members: 1, ..Faults::NONE };
 
 fn settled(voters: u64) -> (Cluster, u64) {
     let mut cluster = Cluster::new(1, voters, PEACE).expect("a new cluster starts");
-    cluster.converge().expect("nothing is in the way");
+    cluster.converge().expect("nothing blocks it");
     let leader = cluster.leader().expect("it has converged");
     (cluster, leader)
 }
@@ -21,9 +21,9 @@ fn change(cluster: &mut Cluster, leader: u64, changes: Vec<MemberChange>) -> Res
 
 /// Applies the changes in order, waiting for each to complete.
 fn changed(cluster: &mut Cluster, leader: u64, changes: &[MemberChange]) {
-    for wish in changes {
-        change(cluster, leader, vec![*wish]).expect("it may be");
-        cluster.converge().expect("nothing is in the way");
+    for member_change in changes {
+        change(cluster, leader, vec![*member_change]).expect("it is allowed");
+        cluster.converge().expect("nothing blocks it");
     }
 }
 
@@ -51,7 +51,7 @@ fn a_lone_voter_grows_to_three_that_survive_its_loss() {
     assert_eq!(members(&mut cluster, leader), Membership::of_voters([1, 2, 3].map(ReplicaId)));
     cluster.isolate(leader);
     cluster.rest(100).expect("no violation");
-    let next = cluster.leader().expect("two of three go on");
+    let next = cluster.leader().expect("two of three make progress");
     assert_ne!(next, leader);
     propose(&mut cluster, next, 1);
     assert!(cluster.group(next).is_some_and(|group| group.commit() == group.last().index));
@@ -69,28 +69,28 @@ fn former_sole_voter_restarts_as_recovering_after_losing_its_tail() {
         cluster.rest(1).expect("no violation");
     }
     // Its last state record lists only itself, and it now loses its last acknowledged write.
-    cluster.rot(leader).expect("no violation");
+    cluster.inject_corruption(leader).expect("no violation");
     cluster.power_cut().expect("no violation");
-    cluster.mend();
+    cluster.heal_links();
     cluster.start_only(&[leader, 3]).expect("no violation");
     cluster.rest(200).expect("no violation");
     assert_eq!(cluster.leader(), None, "neither of the two can know what was acknowledged");
     cluster.start_only(&[2]).expect("no violation");
-    cluster.converge().expect("nothing is in the way");
+    cluster.converge().expect("nothing blocks it");
     assert!(cluster.checks().committed().iter().any(|entry| entry.data == "acknowledged"));
 }
 
 #[test]
 fn a_voter_is_replaced_in_one_joint_step() {
     let (mut cluster, leader) = settled(3);
-    let goes = ReplicaId(leader % 3 + 1);
+    let removed = ReplicaId(leader % 3 + 1);
     changed(&mut cluster, leader, &[MemberChange::Learner(ReplicaId(4))]);
-    let swap = vec![MemberChange::Voter(ReplicaId(4)), MemberChange::Remove(goes)];
-    change(&mut cluster, leader, swap).expect("it may be");
-    cluster.converge().expect("nothing is in the way");
+    let swap = vec![MemberChange::Voter(ReplicaId(4)), MemberChange::Remove(removed)];
+    change(&mut cluster, leader, swap).expect("it is allowed");
+    cluster.converge().expect("nothing blocks it");
     let seen = cluster.checks().members().values();
     assert_eq!(seen.filter(|members| members.is_joint()).count(), 1);
-    let expected: BTreeSet<_> = (1..=4).map(ReplicaId).filter(|replica| *replica != goes).collect();
+    let expected: BTreeSet<_> = (1..=4).map(ReplicaId).filter(|replica| *replica != removed).collect();
     assert_eq!(members(&mut cluster, leader), Membership::of_voters(expected));
 }
 
@@ -103,7 +103,7 @@ fn voter_is_not_removed_without_a_reachable_quorum_of_the_rest() {
     // One of the two remaining voters is down, so the group could not even leave the joint configuration.
     let refused = change(&mut cluster, leader, vec![MemberChange::Remove(other)]);
     assert!(matches!(refused, Err(Error::Refused(Refusal::Members(_)))), "{refused:?}");
-    cluster.mend();
+    cluster.heal_links();
     cluster.rest(100).expect("no violation");
     changed(&mut cluster, leader, &[MemberChange::Remove(other)]);
     assert_eq!(members(&mut cluster, leader).voters.len(), 2);
@@ -122,7 +122,7 @@ fn member_too_far_behind_receives_a_snapshot() {
         assert!(cluster.group(id).expect("it is up").first_index() >= upto, "replica {id}");
     }
     cluster.rest(40).expect("no violation");
-    assert_eq!(cluster.group(leader).expect("it is up").wants_snapshot(), [], "not while it is silent");
+    assert_eq!(cluster.group(leader).expect("it is up").wants_snapshot(), [], "not while it is unresponsive");
     cluster.converge().expect("it is brought up to date");
     assert_eq!(cluster.installed(), 1);
 }
@@ -140,15 +140,15 @@ fn invalid_membership_changes_are_rejected_without_effect() {
         (leader, vec![MemberChange::Remove(ReplicaId(5))], "it is none"),
         (leader, Vec::new(), "nothing is asked for"),
     ];
-    for (asked, changes, why) in refusals {
-        let refused = change(&mut cluster, asked, changes);
+    for (target, changes, why) in refusals {
+        let refused = change(&mut cluster, target, changes);
         assert!(matches!(refused, Err(Error::Refused(_))), "{why}: {refused:?}");
     }
-    change(&mut cluster, leader, vec![MemberChange::Learner(ReplicaId(4))]).expect("it may be");
+    change(&mut cluster, leader, vec![MemberChange::Learner(ReplicaId(4))]).expect("it is allowed");
     let second = change(&mut cluster, leader, vec![MemberChange::Learner(ReplicaId(5))]);
     assert_eq!(second, Err(Error::Refused(Refusal::Changing)));
-    assert_eq!(members(&mut cluster, leader), before, "it counts only once it is given out");
-    cluster.converge().expect("nothing is in the way");
+    assert_eq!(members(&mut cluster, leader), before, "it counts only once it is emitted");
+    cluster.converge().expect("nothing blocks it");
     assert!(members(&mut cluster, leader).learners.contains(&ReplicaId(4)));
 }
 

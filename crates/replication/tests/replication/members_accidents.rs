@@ -14,7 +14,7 @@ const TICKS_BETWEEN: usize = 1;
 const NEW: [ReplicaId; 2] = [ReplicaId(4), ReplicaId(5)];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Accident {
+enum InjectedFault {
     /// The replica loses power and some of its unsynced writes.
     Crash,
     /// The replica is isolated for this tick.
@@ -22,28 +22,28 @@ enum Accident {
 }
 
 /// Tick, replica and fault.
-type At = (usize, u64, Accident);
+type At = (usize, u64, InjectedFault);
 
 /// The next change to request; `None` when both replacements are done.
-fn wish(leader: u64, members: &Membership) -> Option<Vec<MemberChange>> {
+fn next_change(leader: u64, members: &Membership) -> Option<Vec<MemberChange>> {
     let new = NEW.into_iter().find(|new| !members.voters.contains(new))?;
     if !members.learners.contains(&new) {
         return Some(vec![MemberChange::Learner(new)]);
     }
-    let goes = members.voters.iter().find(|voter| voter.0 != leader && !NEW.contains(voter))?;
-    Some(vec![MemberChange::Voter(new), MemberChange::Remove(*goes)])
+    let removed = members.voters.iter().find(|voter| voter.0 != leader && !NEW.contains(voter))?;
+    Some(vec![MemberChange::Voter(new), MemberChange::Remove(*removed)])
 }
 
 fn ask(cluster: &mut Cluster) -> Result<bool, Violation> {
     let Some(leader) = cluster.leader() else { return Ok(false) };
     let members = cluster.group(leader).map(|group| group.members().clone()).unwrap_or_default();
-    let Some(changes) = wish(leader, &members) else { return Ok(!members.is_joint()) };
+    let Some(changes) = next_change(leader, &members) else { return Ok(!members.is_joint()) };
     // The leader rejects this while another change is in progress.
     cluster.input(leader, Input::ChangeMembers(changes))?;
     Ok(false)
 }
 
-fn run(accidents: &[At]) -> Result<(), Violation> {
+fn run(faults: &[At]) -> Result<(), Violation> {
     let mut cluster = Cluster::new(1, 3, Faults { members: 1, ..Faults::NONE })?;
     cluster.converge()?;
     let leader = cluster.leader().unwrap_or_default();
@@ -53,14 +53,14 @@ fn run(accidents: &[At]) -> Result<(), Violation> {
     }
     (1..=3).try_for_each(|id| cluster.checkpoint(id))?;
     for tick in 0..TICKS {
-        cluster.mend();
+        cluster.heal_links();
         cluster.start_only(&[1, 2, 3, 4, 5])?;
         ask(&mut cluster)?;
         cluster.tick_with(|cluster, id| {
-            let mut now = accidents.iter().filter(|(at, to, _)| (*at, *to) == (tick, id));
-            now.try_for_each(|(_, _, accident)| match accident {
-                Accident::Crash => cluster.crash(id),
-                Accident::Alone => {
+            let mut now = faults.iter().filter(|(at, to, _)| (*at, *to) == (tick, id));
+            now.try_for_each(|(_, _, fault)| match fault {
+                InjectedFault::Crash => cluster.crash(id),
+                InjectedFault::Alone => {
                     cluster.isolate(id);
                     Ok(())
                 }
@@ -79,14 +79,14 @@ fn run(accidents: &[At]) -> Result<(), Violation> {
 #[test]
 fn voter_replacement_by_snapshot_survives_any_two_faults() {
     assert_eq!(run(&[]), Ok(()));
-    let kinds = [Accident::Crash, Accident::Alone];
+    let kinds = [InjectedFault::Crash, InjectedFault::Alone];
     let all: Vec<At> =
         (0..TICKS).flat_map(|tick| (1..=5).flat_map(move |id| kinds.map(|kind| (tick, id, kind)))).collect();
     for (number, first) in all.iter().enumerate() {
         let soon = |(tick, ..): &&At| *tick <= first.0 + TICKS_BETWEEN;
         for second in all.iter().skip(number).take_while(soon) {
-            let accidents = [*first, *second];
-            assert_eq!(run(&accidents), Ok(()), "{accidents:?}");
+            let faults = [*first, *second];
+            assert_eq!(run(&faults), Ok(()), "{faults:?}");
         }
     }
 }

@@ -74,8 +74,8 @@ fn replaced_beside_a_full_witness() -> Result<(), Violation> {
     }
     cluster.rest(20)?;
     let members = cluster.group(leader).map(|group| group.members().members());
-    let goes_on = members == Some([ReplicaId(leader), spare, WITNESS].into()) && !waits(&mut cluster);
-    goes_on.then_some(()).ok_or(Violation { invariant: "Converges", detail: format!("{members:?}") })
+    let continues = members == Some([ReplicaId(leader), spare, WITNESS].into()) && !waits(&mut cluster);
+    continues.then_some(()).ok_or(Violation { invariant: "Converges", detail: format!("{members:?}") })
 }
 
 /// A replica votes, its last write is corrupted, and another candidate requests its vote. Random runs miss this,
@@ -92,7 +92,7 @@ fn asked_twice() -> Result<(), Violation> {
             cluster.rest(1)?;
         }
     }
-    cluster.rot(3)?;
+    cluster.inject_corruption(3)?;
     cluster.start_only(&[3])?;
     cluster.isolate(1);
     cluster.input(2, Input::Campaign)?;
@@ -113,7 +113,7 @@ fn unused(seed: u64) -> Result<(), Violation> {
     }
     cluster.crash(leader)?;
     for other in (1..=3).filter(|other| *other != leader) {
-        cluster.input(other, Input::Stir)?;
+        cluster.input(other, Input::Wake)?;
     }
     cluster.rest(60)?;
     let detail = format!("nobody leads since {leader} is gone");
@@ -141,11 +141,11 @@ fn slow_state(ticks: usize) -> Result<(usize, Result<(), Violation>), Violation>
     cluster.converge()?;
     let leader = cluster.leader().unwrap_or_default();
     let (slow, mut held) = (leader % 3 + 1, 0);
-    cluster.carry_slowly(ticks);
+    cluster.set_snapshot_ticks(ticks);
     cluster.isolate(slow);
     for tick in 0..400 {
         if tick == 40 {
-            cluster.mend();
+            cluster.heal_links();
         }
         cluster.propose_at(leader, "something to replicate")?;
         cluster.rest(1)?;
@@ -179,7 +179,7 @@ fn burst(entries: usize, ticks: usize) -> Result<(usize, usize), Violation> {
     }
     cluster.rest(ticks)?;
     cluster.checkpoint(leader)?;
-    cluster.mend();
+    cluster.heal_links();
     cluster.rest(100)?;
     Ok((cluster.installed(), cluster.group(leader).map_or(0, |group| group.held())))
 }

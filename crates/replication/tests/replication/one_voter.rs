@@ -58,7 +58,7 @@ impl Node {
             let Some(number) = outputs.iter().map(|output| output.number).max() else { return };
             if number > 0 {
                 self.log.sync();
-                self.group.step(Input::Persisted { number }).expect("a number that was given out");
+                self.group.step(Input::Persisted { number }).expect("an issued number");
             }
         }
     }

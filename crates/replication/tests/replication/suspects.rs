@@ -31,7 +31,7 @@ fn damage(cluster: &mut Cluster, damaged: &[u64]) -> Result<(), Violation> {
     cluster.start_only(&[1, 2, 3, 4, 5, WITNESS.0])
 }
 
-fn nobody_leads(cluster: &mut Cluster) -> Result<(), Violation> {
+fn check_leaderless(cluster: &mut Cluster) -> Result<(), Violation> {
     cluster.rest(LONG)?;
     let leads = |leader| Violation { invariant: "NobodyLeadsWhoLacks", detail: format!("{leader} does") };
     cluster.leader().map(leads).map_or(Ok(()), Err)
@@ -42,9 +42,9 @@ fn lose_the_one_that_covers(cluster: &mut Cluster) -> Result<(), Violation> {
     damage(cluster, &[1, 2])?;
     cluster.input(3, Input::Campaign)?;
     cluster.rest(1)?;
-    assert!(cluster.suspects().is_empty());
+    assert!(cluster.corrupt_replicas().is_empty());
     cluster.crash(3)?;
-    nobody_leads(cluster)
+    check_leaderless(cluster)
 }
 
 /// Two of five replicas are wiped, then the only one with their entries fails. The other four could form a quorum.
@@ -67,7 +67,7 @@ pub(crate) fn first_of_a_group_that_has_grown() -> Result<(), Violation> {
     lose_the_one_that_covers(&mut cluster)?;
     cluster.power_cut()?;
     cluster.start_only(&[1, 2])?;
-    nobody_leads(&mut cluster)?;
+    check_leaderless(&mut cluster)?;
     cluster.converge()
 }
 
@@ -77,7 +77,7 @@ fn two_corrupt_replicas_resync_from_the_third() {
     acknowledge(&mut cluster, &[]).unwrap();
     damage(&mut cluster, &[1, 2]).unwrap();
     cluster.converge().unwrap();
-    assert!((1..=3).all(|id| !cluster.group(id).unwrap().is_doubtful()));
+    assert!((1..=3).all(|id| !cluster.group(id).unwrap().is_recovering()));
     cluster.crash(3).unwrap();
     cluster.rest(LONG).unwrap();
     assert!(cluster.leader().is_some(), "the two count in full again");
@@ -88,8 +88,8 @@ fn corrupt_replica_is_not_wiped_for_a_candidate_that_lacks_entries() {
     let mut cluster = Cluster::new(1, 3, Faults::NONE).unwrap();
     acknowledge(&mut cluster, &[3]).unwrap();
     damage(&mut cluster, &[1, 2]).unwrap();
-    nobody_leads(&mut cluster).unwrap();
-    assert_eq!(cluster.suspects(), [1, 2]);
+    check_leaderless(&mut cluster).unwrap();
+    assert_eq!(cluster.corrupt_replicas(), [1, 2]);
 }
 
 #[test]
@@ -97,8 +97,8 @@ fn corrupt_replica_is_not_wiped_for_a_witness() {
     let mut cluster = Cluster::with_witness(1, Faults::NONE).unwrap();
     acknowledge(&mut cluster, &[]).unwrap();
     damage(&mut cluster, &[1, 2]).unwrap();
-    nobody_leads(&mut cluster).unwrap();
-    assert_eq!(cluster.suspects(), [1, 2]);
+    check_leaderless(&mut cluster).unwrap();
+    assert_eq!(cluster.corrupt_replicas(), [1, 2]);
 }
 
 #[test]
@@ -114,15 +114,15 @@ fn wiped_replica_does_not_act_as_sole_voter() {
 /// Returns whether a majority of the voters were corrupted and all recovered.
 fn run(seed: u64) -> Result<bool, Violation> {
     let (voters, faults) = [(3, Faults::SOME), (5, Faults::SOME), (3, Faults::CHURN)][(seed % 3) as usize];
-    let mut cluster = Cluster::new(seed, voters, Faults { rot: 0, ..faults })?;
+    let mut cluster = Cluster::new(seed, voters, Faults { corruption: 0, ..faults })?;
     cluster.run(1_500)?;
     for id in 1..=voters / 2 + 1 {
         cluster.damage(id)?;
         cluster.run([0, 10, 20, 30, 40][(seed % 5) as usize])?;
     }
-    let is_most = cluster.suspects().len() as u64 > voters / 2;
+    let is_most = cluster.corrupt_replicas().len() as u64 > voters / 2;
     cluster.run(3_000)?;
-    if !cluster.suspects().is_empty() {
+    if !cluster.corrupt_replicas().is_empty() {
         return Ok(false);
     }
     cluster.converge().map(|()| is_most)
@@ -130,7 +130,7 @@ fn run(seed: u64) -> Result<bool, Violation> {
 
 #[test]
 fn corruption_at_any_time_loses_nothing_and_covered_replicas_recover() {
-    let mended =
+    let repaired =
         (0..600).filter(|seed| run(*seed).unwrap_or_else(|why| panic!("seed {seed}: {why}"))).count();
-    assert!(mended >= 200, "{mended} groups had most of their voters damaged and went on");
+    assert!(repaired >= 200, "{repaired} groups recovered with most voters corrupt");
 }

@@ -72,7 +72,7 @@ fn same_seed_gives_the_same_run() {
 /// A converged cluster and its leader.
 fn settled() -> (Cluster, u64) {
     let mut cluster = Cluster::new(1, 3, Faults::NONE).expect("a new cluster starts");
-    cluster.converge().expect("nothing is in the way");
+    cluster.converge().expect("nothing blocks it");
     let leader = cluster.leader().expect("it has converged");
     (cluster, leader)
 }
@@ -86,14 +86,11 @@ fn stale_leader_steps_down_and_its_tail_is_replaced() {
     let new = cluster.leader().unwrap();
     assert_ne!(new, old);
     assert!(cluster.propose_at(new, "heard").unwrap());
-    assert!(
-        !cluster.propose_at(old, "too late").unwrap(),
-        "no quorum has answered it for an election's time"
-    );
+    assert!(!cluster.propose_at(old, "too late").unwrap(), "no quorum has responded for an election timeout");
     cluster.converge().unwrap();
-    let said: Vec<_> = cluster.checks().committed().iter().map(|entry| entry.data.clone()).collect();
-    assert!(said.iter().any(|data| data == "heard"));
-    assert!(!said.iter().any(|data| data == "said into the void"));
+    let payloads: Vec<_> = cluster.checks().committed().iter().map(|entry| entry.data.clone()).collect();
+    assert!(payloads.iter().any(|data| data == "heard"));
+    assert!(!payloads.iter().any(|data| data == "said into the void"));
 }
 
 #[test]
@@ -127,14 +124,14 @@ fn read_is_not_answered_by_a_leader_that_was_cut_off() {
 fn says(cluster: &mut Cluster, (from, to): (u64, u64), inputs: Vec<Input>) -> Vec<Input> {
     let group = cluster.group(from).expect("it is up");
     inputs.into_iter().for_each(|input| group.step(input).expect("it is taken"));
-    let mut said = Vec::new();
+    let mut sent = Vec::new();
     while let Some(output) = group.take_output() {
-        said.extend(output.messages.into_iter().filter(|message| message.to.0 == to));
+        sent.extend(output.messages.into_iter().filter(|message| message.to.0 == to));
         if !output.records.is_empty() {
             group.step(Input::Persisted { number: output.number }).expect("it waits for that");
         }
     }
-    said.into_iter().map(|it| Input::Message { from: ReplicaId(from), bytes: it.bytes }).collect()
+    sent.into_iter().map(|it| Input::Message { from: ReplicaId(from), bytes: it.bytes }).collect()
 }
 
 #[test]
@@ -157,13 +154,13 @@ fn entries_proposed_together_are_committed_in_one_round_trip_while_a_follower_ha
 #[test]
 fn duplicate_read_request_does_not_let_a_stale_response_confirm_a_new_read() {
     let (mut cluster, leader) = settled();
-    let asks = leader % 3 + 1;
-    let question = says(&mut cluster, (asks, leader), vec![Input::ReadIndex { id: 1 }]);
-    let heartbeat = says(&mut cluster, (leader, asks), question.clone());
-    let follows = says(&mut cluster, (asks, leader), heartbeat);
-    assert_eq!(says(&mut cluster, (leader, asks), follows.clone()).len(), 1, "it is answered");
+    let reader = leader % 3 + 1;
+    let query = says(&mut cluster, (reader, leader), vec![Input::ReadIndex { id: 1 }]);
+    let heartbeat = says(&mut cluster, (leader, reader), query.clone());
+    let follows = says(&mut cluster, (reader, leader), heartbeat);
+    assert_eq!(says(&mut cluster, (leader, reader), follows.clone()).len(), 1, "it is answered");
     cluster.isolate(leader);
-    for input in [Input::ReadIndex { id: 7 }].into_iter().chain(question).chain(follows) {
+    for input in [Input::ReadIndex { id: 7 }].into_iter().chain(query).chain(follows) {
         cluster.input(leader, input).unwrap();
     }
     assert_eq!(cluster.reads(), []);
@@ -172,9 +169,10 @@ fn duplicate_read_request_does_not_let_a_stale_response_confirm_a_new_read() {
 #[test]
 fn deposed_leader_drops_its_queued_appends() {
     let (mut cluster, leader) = settled();
-    let (heir, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let go_ahead = says(&mut cluster, (leader, heir), vec![Input::TransferTo { replica: ReplicaId(heir) }]);
-    let candidacy = says(&mut cluster, (heir, leader), go_ahead);
+    let (successor, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let go_ahead =
+        says(&mut cluster, (leader, successor), vec![Input::TransferTo { replica: ReplicaId(successor) }]);
+    let candidacy = says(&mut cluster, (successor, leader), go_ahead);
     // The transfer times out.
     says(&mut cluster, (leader, other), vec![Input::Tick; 11]);
     cluster.group(leader).unwrap().propose("late".into()).unwrap();
@@ -195,7 +193,7 @@ fn leadership_transfers_to_the_target() {
 fn nothing_is_compacted_before_every_voter_has_it() {
     let (mut cluster, leader) = settled();
     let slow = leader % 3 + 1;
-    let everybody_has = cluster.group(slow).unwrap().last().index;
+    let replicated_index = cluster.group(slow).unwrap().last().index;
     cluster.isolate(slow);
     for _ in 0..10 {
         assert!(cluster.propose_at(leader, "more").unwrap());
@@ -204,7 +202,7 @@ fn nothing_is_compacted_before_every_voter_has_it() {
     let upto = cluster.group(leader).unwrap().commit();
     assert!(upto > 10);
     cluster.input(leader, Input::Compact { upto }).unwrap();
-    assert!(cluster.group(leader).unwrap().first_index() <= everybody_has + 1);
+    assert!(cluster.group(leader).unwrap().first_index() <= replicated_index + 1);
     cluster.converge().unwrap();
     // A later write is the durability marker for earlier ones.
     assert!(cluster.propose_at(leader, "after").unwrap());
@@ -217,31 +215,31 @@ fn nothing_is_compacted_before_every_voter_has_it() {
 
 /// The leader and one follower acknowledge an entry that the third voter lacks. Then all lose power, and the follower's
 /// last acknowledged write is corrupted.
-fn rotted() -> Result<(Cluster, u64, u64, u64), Violation> {
+fn with_corrupt_tail() -> Result<(Cluster, u64, u64, u64), Violation> {
     let (mut cluster, leader) = settled();
-    let (rots, lacks) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let (corrupted, lacks) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.isolate(lacks);
     assert!(cluster.propose_at(leader, "acknowledged")?);
     while cluster.checks().committed().last().is_none_or(|entry| entry.data != "acknowledged") {
         cluster.rest(1)?;
     }
-    cluster.rot(rots)?;
+    cluster.inject_corruption(corrupted)?;
     cluster.power_cut()?;
-    cluster.mend();
-    Ok((cluster, leader, rots, lacks))
+    cluster.heal_links();
+    Ok((cluster, leader, corrupted, lacks))
 }
 
 #[test]
 fn replica_that_lost_an_acknowledged_entry_elects_no_candidate_without_it() {
-    let (mut cluster, leader, rots, lacks) = rotted().unwrap();
-    cluster.start_only(&[rots, lacks]).unwrap();
+    let (mut cluster, leader, corrupted, lacks) = with_corrupt_tail().unwrap();
+    cluster.start_only(&[corrupted, lacks]).unwrap();
     cluster.rest(200).unwrap();
     assert_eq!(cluster.leader(), None, "neither of the two can know what was acknowledged");
-    assert!(cluster.group(rots).unwrap().is_doubtful());
+    assert!(cluster.group(corrupted).unwrap().is_recovering());
     cluster.start_only(&[leader]).unwrap();
     cluster.converge().unwrap();
     assert!(cluster.checks().committed().iter().any(|entry| entry.data == "acknowledged"));
-    assert!(!cluster.group(rots).unwrap().is_doubtful());
+    assert!(!cluster.group(corrupted).unwrap().is_recovering());
 }
 
 #[test]
@@ -254,7 +252,7 @@ fn restored_older_copy_stops_instead_of_committing_replaced_entries() {
     (0..5).for_each(|_| assert!(cluster.propose_at(deposed, "never committed").unwrap()));
     cluster.rest(200).unwrap();
     let mut copy = cluster.copy_of(deposed).unwrap();
-    cluster.mend();
+    cluster.heal_links();
     cluster.rest(200).unwrap();
 
     let leader = cluster.leader().and_then(|leader| cluster.group(leader)).unwrap();
@@ -262,15 +260,15 @@ fn restored_older_copy_stops_instead_of_committing_replaced_entries() {
     (0..4).for_each(|_| leader.step(Input::Tick).unwrap());
     let sent = leader.take_output().unwrap().messages;
     let heartbeat = sent.iter().find(|message| message.to.0 == deposed).unwrap();
-    let mut hear = || copy.step(Input::Message { from: leader.replica(), bytes: heartbeat.bytes.clone() });
-    let heard = [hear(), hear(), hear()];
-    assert!(matches!(heard, [Err(Error::Refused(_)), _, Err(Error::Stopped { .. })]), "{heard:?}");
+    let mut receive = || copy.step(Input::Message { from: leader.replica(), bytes: heartbeat.bytes.clone() });
+    let received = [receive(), receive(), receive()];
+    assert!(matches!(received, [Err(Error::Refused(_)), _, Err(Error::Stopped { .. })]), "{received:?}");
     assert!(copy.commit() <= before);
 }
 
 #[test]
 fn group_makes_progress_without_its_recovering_replica() {
-    let (mut cluster, leader, _, lacks) = rotted().unwrap();
+    let (mut cluster, leader, _, lacks) = with_corrupt_tail().unwrap();
     cluster.start_only(&[leader, lacks]).unwrap();
     cluster.rest(200).unwrap();
     assert_eq!(cluster.leader(), Some(leader));
@@ -279,9 +277,9 @@ fn group_makes_progress_without_its_recovering_replica() {
 
 #[test]
 fn group_of_recovering_replicas_resumes_once_all_are_up() {
-    let (mut cluster, _, _, _) = rotted().unwrap();
+    let (mut cluster, _, _, _) = with_corrupt_tail().unwrap();
     for id in 1..=3 {
-        cluster.doubt(id);
+        cluster.mark_tail_unverified(id);
     }
     cluster.converge().unwrap();
     assert!(cluster.checks().committed().iter().any(|entry| entry.data == "acknowledged"));
@@ -300,10 +298,10 @@ fn heartbeats_overtaking_large_appends_keep_the_leader_and_cause_few_extra_sends
     let (mut answers, mut appends) = (Vec::new(), 0);
     for _ in 0..50 {
         answers.push(Input::Tick);
-        let (heard, waiting): (Vec<_>, Vec<_>) =
+        let (received, waiting): (Vec<_>, Vec<_>) =
             says(&mut cluster, (leader, follower), answers).into_iter().partition(is_heard);
         appends += waiting.len();
-        answers = says(&mut cluster, (follower, leader), heard);
+        answers = says(&mut cluster, (follower, leader), received);
     }
     assert_eq!((cluster.leader(), appends), (Some(leader), 2), "one in twenty ticks, not one a heartbeat");
 }

@@ -9,7 +9,7 @@ const PEACE: Faults = Faults { members: 1, ..Faults::NONE };
 /// A converged cluster, its leader and the other full voter.
 fn settled() -> (Cluster, u64, u64) {
     let mut cluster = Cluster::with_witness(1, PEACE).expect("a new cluster starts");
-    cluster.converge().expect("nothing is in the way");
+    cluster.converge().expect("nothing blocks it");
     let leader = cluster.leader().expect("it has converged");
     (cluster, leader, 3 - leader)
 }
@@ -57,9 +57,9 @@ fn surviving_voter_catches_up_from_the_witness() {
     compact(&mut cluster);
     let all = acknowledged(&cluster);
     cluster.crash(lost).expect("no violation");
-    cluster.mend();
+    cluster.heal_links();
     cluster.rest(120).expect("no violation");
-    assert_eq!(cluster.leader(), Some(left), "the witness hands on");
+    assert_eq!(cluster.leader(), Some(left), "the witness transfers leadership");
     assert!(cluster.group(left).is_some_and(|group| group.commit() > all));
     assert_eq!(committed(&mut cluster, left, 3), 3);
 }
@@ -73,7 +73,7 @@ fn full_witness_stops_acknowledging_until_the_lagging_voter_returns() {
     compact(&mut cluster);
     assert!(cluster.group(WITNESS.0).is_some_and(|group| group.is_full()));
     cluster.converge().expect("it is back");
-    assert_eq!(committed(&mut cluster, leader, 40), 40, "there is room again");
+    assert_eq!(committed(&mut cluster, leader, 40), 40, "space is free again");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn witness_restarted_while_full_compacts_once_the_voter_returns() {
     cluster.start_only(&[WITNESS.0]).expect("it opens");
     assert!(cluster.group(WITNESS.0).is_some_and(|group| !group.takes_commands()));
     let held = cluster.group(WITNESS.0).map_or(0, |group| group.last().index);
-    cluster.mend();
+    cluster.heal_links();
     cluster.rest(200).expect("no violation");
     let leader = cluster.leader().expect("all are there");
     committed(&mut cluster, leader, 10);
@@ -101,7 +101,7 @@ fn losing_a_voter_while_the_witness_is_full_loses_no_acknowledged_entry() {
     committed(&mut cluster, lost, 60);
     let all = acknowledged(&cluster);
     cluster.crash(lost).expect("no violation");
-    cluster.mend();
+    cluster.heal_links();
     cluster.rest(200).expect("no violation");
     // It has caught up from the witness and leads, but waits because the witness is full.
     assert!(cluster.group(lags).is_some_and(|group| group.last().index >= all));
@@ -121,9 +121,9 @@ fn any_site_may_fail_while_either_voter_lags_by_the_whole_witness_log() {
         assert!(cluster.group(WITNESS.0).is_some_and(|group| group.is_full()), "{lags} lags");
         let all = acknowledged(&cluster);
         cluster.crash(lost).expect("no violation");
-        cluster.mend();
+        cluster.heal_links();
         cluster.rest(200).expect("no violation");
-        let leader = cluster.leader().unwrap_or_else(|| panic!("nobody leads: {lags} lags, {lost} is lost"));
+        let leader = cluster.leader().unwrap_or_else(|| panic!("no leader: {lags} lags, {lost} is lost"));
         assert!(cluster.group(leader).is_some_and(|group| group.last().index >= all), "{lags}, {lost}");
         cluster.converge().expect("the lost one is back");
         assert_eq!(cluster.leader().map(|leader| committed(&mut cluster, leader, 5)), Some(5));
@@ -157,7 +157,7 @@ fn late_witness_starts_at_a_position_that_all_voters_have() {
     cluster.group(leader).expect("it is up").step(joins).expect("it may join");
     cluster.rest(20).expect("no violation");
     let begins = |cluster: &mut Cluster| cluster.group(spare.0).map_or(0, |group| group.first_index());
-    assert_eq!(begins(&mut cluster), 1, "somebody lacks what it would not have");
+    assert_eq!(begins(&mut cluster), 1, "a replica lacks entries that it would not have");
     cluster.converge().expect("all are back");
     assert!(begins(&mut cluster) > 1);
 }
@@ -176,7 +176,7 @@ fn witness_joins_a_group_that_has_been_idle_since_a_voter_restarted() {
     cluster.crash(other).expect("no violation");
     cluster.start_only(&[other]).expect("no violation");
     cluster.rest(20).expect("no violation");
-    cluster.mend();
+    cluster.heal_links();
     cluster.rest(200).expect("no violation");
     assert!(cluster.group(spare.0).is_some_and(|group| group.first_index() > 1));
 }
@@ -186,7 +186,7 @@ fn only_full_voter_never_waits_for_another_voter() {
     let (mut cluster, leader, other) = settled();
     let leaves = Input::ChangeMembers(vec![MemberChange::Remove(ReplicaId(other))]);
     cluster.group(leader).expect("it is up").step(leaves).expect("it may leave");
-    cluster.converge().expect("nothing is in the way");
+    cluster.converge().expect("nothing blocks it");
     let mut was_full = false;
     for _ in 0..20 {
         assert!(cluster.propose_at(leader, "something to keep").expect("no violation"));
@@ -216,7 +216,7 @@ fn witness_does_not_wait_for_a_failed_transfer_target() {
         cluster.crash(gone).expect("no violation");
         cluster.isolate(3 - gone);
         cluster.rest(1).expect("no violation");
-        cluster.mend();
+        cluster.heal_links();
         cluster.rest(200).expect("no violation");
         assert_eq!(cluster.leader(), Some(3 - gone));
     }
@@ -232,7 +232,7 @@ fn witness_returning_after_a_long_outage_lets_the_last_voter_resume() {
     cluster.crash(lost).expect("no violation");
     cluster.rest(100).expect("no violation");
     assert_eq!(cluster.leader(), None);
-    cluster.mend();
+    cluster.heal_links();
     cluster.rest(400).expect("no violation");
     assert_eq!(cluster.leader(), Some(left));
     assert_eq!(committed(&mut cluster, left, 3), 3);
@@ -249,7 +249,11 @@ fn witness_retains_the_log_for_an_unreachable_learner_pending_promotion() {
     let (mut cluster, leader, _) = settled();
     let learner = ReplicaId(3);
     let change = |cluster: &mut Cluster, change| {
-        cluster.group(leader).expect("it is up").step(Input::ChangeMembers(vec![change])).expect("it may be");
+        cluster
+            .group(leader)
+            .expect("it is up")
+            .step(Input::ChangeMembers(vec![change]))
+            .expect("it is allowed");
         cluster.rest(40).expect("no violation");
     };
     change(&mut cluster, MemberChange::Learner(learner));

@@ -55,14 +55,14 @@ mod tests {
 
     #[test]
     fn limit_is_per_address_and_the_entry_is_removed_with_its_last_connection() {
-        let newcomers = Arc::new(UnauthenticatedConnections::default());
+        let unauthenticated = Arc::new(UnauthenticatedConnections::default());
         // IPv4-mapped, as on a dual-stack listener.
         let of = |host| IpAddr::V6(Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped());
         let held: Vec<UnauthenticatedConnection> =
-            (0..=3).filter_map(|_| newcomers.admit(of(1), 3)).collect();
+            (0..=3).filter_map(|_| unauthenticated.admit(of(1), 3)).collect();
         assert_eq!(held.len(), 3);
-        assert!(newcomers.admit(of(2), 3).is_some());
+        assert!(unauthenticated.admit(of(2), 3).is_some());
         drop(held);
-        assert!(newcomers.0.lock().unwrap().is_empty());
+        assert!(unauthenticated.0.lock().unwrap().is_empty());
     }
 }

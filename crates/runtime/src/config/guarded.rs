@@ -51,8 +51,8 @@ mod tests {
         for key in ["grpc.listen_tls", "http.listen_tls"] {
             let guarded = || Loader::new(Profile::Serve).flag("test", key, "127.0.0.1:4443");
             let insecure = guarded().flag("test", "security.insecure", "true");
-            let told = insecure.load().expect_err("there is no certificate").to_string();
-            assert!(told.contains("OL-1002") && told.contains(key), "{told}");
+            let message = insecure.load().expect_err("there is no certificate").to_string();
+            assert!(message.contains("OL-1002") && message.contains(key), "{message}");
             let proved =
                 guarded().flag("test", "tls.certificate", "/a.pem").flag("test", "tls.key", "/a.key");
             let alone = proved.flag("test", "grpc.listen", "").load();

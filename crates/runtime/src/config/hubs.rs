@@ -152,8 +152,8 @@ mod tests {
             ("orders=30d,orders=1d", "`orders` is named twice"),
         ] {
             let loaded = Loader::new(Profile::Serve).flag("--keep", "hubs.retention", text).load();
-            let told = loaded.expect_err("it is wrong").0[0].to_string();
-            assert!(told.contains(&format!("--keep: hubs.retention: {why}")), "{told}");
+            let message = loaded.expect_err("it is wrong").0[0].to_string();
+            assert!(message.contains(&format!("--keep: hubs.retention: {why}")), "{message}");
         }
     }
 }

@@ -214,19 +214,19 @@ fn meant(rest: &str) -> Option<&'static Setting> {
     // The sections of 0.1.0. Adding one would stop servers that start today with, say, `OUTLAST_SECRET_FILE` set.
     const SECTIONS: &str = "events grpc http hubs lease location log node peers placement runner security serving storage tls work";
     let rest = rest.to_lowercase();
-    let is_meant = |key: &str| {
+    let is_match = |key: &str| {
         let (section, name) = key.split_once('.').unwrap_or_default();
         SECTIONS.split(' ').any(|it| it == section)
             && (key.replace('.', "_") == rest || (name == rest && name.contains('_')))
     };
-    SETTINGS.iter().find(|setting| setting.names().any(is_meant))
+    SETTINGS.iter().find(|setting| setting.names().any(is_match))
 }
 
-fn misspelt(variable: &str, meant: &Setting) -> Problem {
+fn misspelt(variable: &str, intended: &Setting) -> Problem {
     Problem {
         code: &codes::CONFIG_UNKNOWN,
         place: variable.to_owned(),
-        detail: format!("unknown variable; did you mean `{}`?", meant.variable()),
+        detail: format!("unknown variable; did you mean `{}`?", intended.variable()),
     }
 }
 
@@ -387,8 +387,8 @@ mod tests {
 
     #[test]
     fn untrusted_loopback_is_rejected_without_tls() {
-        let wary = Loader::new(Profile::Serve).flag("--trust", "security.trust_loopback", "false");
-        let told = problems(wary);
+        let untrusting = Loader::new(Profile::Serve).flag("--trust", "security.trust_loopback", "false");
+        let told = problems(untrusting);
         assert!(told[0].starts_with("OL-1002: default: refusing to listen on 127.0.0.1:4001"), "{told:?}");
         assert!(
             told[0].ends_with("or leave security.trust_loopback on"),

@@ -30,10 +30,10 @@ impl Location {
         }
         if !catalog::are_labels(&self.labels) {
             let labels: Vec<_> = self.labels.iter().map(|(name, text)| format!("{name}={text}")).collect();
-            let told = format!(
+            let message = format!(
                 "{labels:?} must be at most 64 NAME=TEXT labels, with names of {name} and values of at most 256 bytes"
             );
-            return Some(("location.labels", told));
+            return Some(("location.labels", message));
         }
         let flat = [("location.upgrade_domain", &self.upgrade_domain), ("location.site", &self.site)];
         let (key, text) = flat.into_iter().find(|(_, text)| !is_name(text))?;

@@ -585,12 +585,12 @@ mod tests {
             let loader = flags.iter().fold(loader, |loader, (key, value)| loader.flag("test", key, value));
             loader.load().expect("allowed").config.peers
         };
-        let told = |flags, wanted: Option<&str>| peers(flags).address(wanted);
-        assert_eq!(told(&[], None), "127.0.0.1:4003");
-        assert_eq!(told(&[("peers.listen", "127.0.0.1:5000")], None), "127.0.0.1:5000");
-        assert_eq!(told(&[("peers.listen", "0.0.0.0:5000")], None), "127.0.0.1:5000");
-        assert_eq!(told(&[("peers.advertise", "a:5")], None), "a:5");
-        assert_eq!(told(&[("peers.advertise", "a:5")], Some("b:6")), "b:6");
+        let address_of = |flags, wanted: Option<&str>| peers(flags).address(wanted);
+        assert_eq!(address_of(&[], None), "127.0.0.1:4003");
+        assert_eq!(address_of(&[("peers.listen", "127.0.0.1:5000")], None), "127.0.0.1:5000");
+        assert_eq!(address_of(&[("peers.listen", "0.0.0.0:5000")], None), "127.0.0.1:5000");
+        assert_eq!(address_of(&[("peers.advertise", "a:5")], None), "a:5");
+        assert_eq!(address_of(&[("peers.advertise", "a:5")], Some("b:6")), "b:6");
         let listens = |flags, own| peers(flags).listen_as(own)[0].to_string();
         assert_eq!(listens(&[], "127.0.0.1:4005"), "127.0.0.1:4005");
         assert_eq!(listens(&[], "localhost:4005"), "127.0.0.1:4005");
@@ -627,8 +627,8 @@ mod tests {
             ("location.labels", "a b=c"),
             ("location.site", "/west"),
         ] {
-            let told = load(key, value).expect_err("not allowed").to_string();
-            assert!(told.contains(key) && told.contains(value), "{told}");
+            let message = load(key, value).expect_err("not allowed").to_string();
+            assert!(message.contains(key) && message.contains(value), "{message}");
         }
     }
 }

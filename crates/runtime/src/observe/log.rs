@@ -299,7 +299,7 @@ mod tests {
 
     impl std::io::Write for Captured {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().expect("nobody panics while writing").write(bytes)
+            self.0.lock().expect("no writer panics").write(bytes)
         }
 
         fn flush(&mut self) -> std::io::Result<()> {
@@ -313,7 +313,7 @@ mod tests {
         let clock: WallClock = Box::new(|| Duration::from_millis(1_700_000_000_123));
         let lines = Lines { floods: Mutex::default(), style, clock, output: move || writer.clone() };
         tracing::subscriber::with_default(Registry::default().with(lines), log);
-        let bytes = output.0.lock().expect("nobody panics while writing").clone();
+        let bytes = output.0.lock().expect("no writer panics").clone();
         String::from_utf8(bytes).expect("lines are text")
     }
 

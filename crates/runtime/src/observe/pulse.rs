@@ -11,13 +11,13 @@ use std::time::Duration;
 use engine::id::NodeId;
 
 /// Consecutive polls without progress that count as a stall.
-pub const LOOKS: u32 = 5;
+pub const STALL_POLLS: u32 = 5;
 /// Consecutive slow syncs or round trips that mark a disk or link as slow. Isolated outliers are normal, and
 /// a hang produces only one.
 const SLOW_ANSWERS: u32 = 5;
 const SLOW_ANSWER: Duration = Duration::from_millis(500);
 /// Polls for which the slow state persists, to keep leadership from flapping.
-const SLOW_FOR_LOOKS: u32 = 12 * LOOKS;
+const SLOW_POLLS: u32 = 12 * STALL_POLLS;
 
 /// Progress counter of a sequential task, shared between clones. Invariant: odd during a step.
 #[derive(Debug, Clone, Default)]
@@ -53,22 +53,22 @@ pub struct Watched {
 
 impl Watched {
     /// Polls once and returns whether the task has stalled.
-    pub fn look(&mut self) -> bool {
+    pub fn sample(&mut self) -> bool {
         let now = self.pulse.0.load(Ordering::Relaxed);
         let is_same_step = std::mem::replace(&mut self.seen, now) == now && now % 2 == 1;
         self.again = if is_same_step { self.again.saturating_add(1) } else { 0 };
-        self.again >= LOOKS
+        self.again >= STALL_POLLS
     }
 }
 
 /// Detects a disk or link that responds slowly. One thread records latencies and another polls.
 #[derive(Debug, Default)]
-pub struct Limp {
+pub struct SlownessDetector {
     slow_answers: AtomicU32,
-    looks_left: AtomicU32,
+    polls_left: AtomicU32,
 }
 
-impl Limp {
+impl SlownessDetector {
     /// Records the latency of a sync or round trip.
     pub fn answered(&self, took: Duration) {
         if took < SLOW_ANSWER {
@@ -80,18 +80,18 @@ impl Limp {
 
     /// Marks the resource as slow regardless of recorded latencies.
     pub fn shows(&self) {
-        self.looks_left.store(SLOW_FOR_LOOKS, Ordering::Relaxed);
+        self.polls_left.store(SLOW_POLLS, Ordering::Relaxed);
     }
 
     /// Polls once and returns whether the resource is slow.
-    pub fn look(&self) -> bool {
-        self.looks_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    pub fn sample(&self) -> bool {
+        self.polls_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 }
 
 /// Detects slow local links from round-trip times to seed nodes.
 #[derive(Debug, Default)]
-pub struct RoundTrips(BTreeMap<NodeId, Limp>);
+pub struct RoundTrips(BTreeMap<NodeId, SlownessDetector>);
 
 impl RoundTrips {
     /// Records a round trip to another seed node.
@@ -101,9 +101,9 @@ impl RoundTrips {
 
     /// Polls once and returns whether links to most seed nodes are slow. If only one or a minority are, the
     /// fault may be at their end.
-    pub fn look(&mut self, seeds: &BTreeSet<NodeId>) -> bool {
+    pub fn sample(&mut self, seeds: &BTreeSet<NodeId>) -> bool {
         self.0.retain(|seed, _| seeds.contains(seed));
-        self.0.values().filter(|link| link.look()).count() > (seeds.len() / 2).max(1)
+        self.0.values().filter(|link| link.sample()).count() > (seeds.len() / 2).max(1)
     }
 }
 
@@ -113,16 +113,16 @@ mod tests {
 
     #[test]
     fn a_disk_is_slow_after_several_slow_syncs_in_a_row_and_for_a_while() {
-        let limp = Limp::default();
+        let limp = SlownessDetector::default();
         for _ in 0..3 {
             limp.answered(Duration::ZERO);
             (1..SLOW_ANSWERS).for_each(|_| limp.answered(100 * SLOW_ANSWER));
-            assert!(!limp.look());
+            assert!(!limp.sample());
         }
         limp.answered(SLOW_ANSWER);
         limp.answered(Duration::ZERO);
-        assert!((0..SLOW_FOR_LOOKS).all(|_| limp.look()));
-        assert!(!limp.look());
+        assert!((0..SLOW_POLLS).all(|_| limp.sample()));
+        assert!(!limp.sample());
     }
 
     #[test]
@@ -135,7 +135,7 @@ mod tests {
             for node in (0..=slow).map(NodeId) {
                 (0..SLOW_ANSWERS).for_each(|_| trips.answered(node, SLOW_ANSWER));
             }
-            assert_eq!(trips.look(&(1..=seeds).map(NodeId).collect()), is_blamed, "{slow} of {seeds}");
+            assert_eq!(trips.sample(&(1..=seeds).map(NodeId).collect()), is_blamed, "{slow} of {seeds}");
         }
     }
 
@@ -143,15 +143,15 @@ mod tests {
     fn step_counts_as_stalled_only_while_it_makes_no_progress() {
         let pulse = Pulse::default();
         let mut watched = pulse.watched();
-        assert!((0..3 * LOOKS).all(|_| !watched.look()), "it has nothing to do");
-        assert!((0..3 * LOOKS).all(|_| !pulse.step(|| watched.look())), "it is always busy");
+        assert!((0..3 * STALL_POLLS).all(|_| !watched.sample()), "it has nothing to do");
+        assert!((0..3 * STALL_POLLS).all(|_| !pulse.step(|| watched.sample())), "it is always busy");
         pulse.step(|| {
             for _ in 0..2 {
                 pulse.beat();
-                assert!((0..LOOKS).all(|_| !watched.look()));
-                assert!(watched.look() && watched.look());
+                assert!((0..STALL_POLLS).all(|_| !watched.sample()));
+                assert!(watched.sample() && watched.sample());
             }
         });
-        assert!(!watched.look());
+        assert!(!watched.sample());
     }
 }

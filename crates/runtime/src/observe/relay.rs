@@ -14,7 +14,7 @@ use super::codes;
 /// Buffer capacity. Further lines are dropped and counted.
 const LINES_MAX: usize = 4_096;
 /// How long a caller waits for its line. Shorter than the election timeout.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A line and the channel that confirms it was written.
 type Line = (Vec<u8>, SyncSender<()>);
@@ -63,7 +63,7 @@ impl Write for &Relay {
         let (Backlog { is_behind, lost }, (written, is_written)) = (&*self.backlog, sync_channel(1));
         if self.lines.try_send((line.to_vec(), written)).is_err() {
             lost.fetch_add(1, Ordering::Relaxed);
-        } else if !is_behind.load(Ordering::Relaxed) && is_written.recv_timeout(PATIENCE).is_err() {
+        } else if !is_behind.load(Ordering::Relaxed) && is_written.recv_timeout(TIMEOUT).is_err() {
             is_behind.store(true, Ordering::Relaxed);
         }
         Ok(line.len())

@@ -12,7 +12,7 @@ use crate::transport::frame::{Frame, Kind};
 use crate::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
 
 /// Maximum frames in flight to one node.
-const ROOM: usize = 10_000;
+const CAPACITY: usize = 10_000;
 
 /// The network between the nodes. Clones share their state.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Inner {
-    ears: BTreeMap<NodeId, mpsc::Sender<Said>>,
+    inboxes: BTreeMap<NodeId, mpsc::Sender<PeerEvent>>,
     /// The session id of each connected pair, with the lower node id first.
     up: BTreeMap<(NodeId, NodeId), u64>,
     sessions: u64,
@@ -43,7 +43,7 @@ struct Inner {
 }
 
 #[derive(Debug)]
-enum Said {
+enum PeerEvent {
     Connected(Peer),
     Frame { from: NodeId, session: u64, frame: Frame },
     Lost(Peer),
@@ -77,19 +77,19 @@ impl Cable {
         Links::new(Arc::new(Plug { node, cable: self.clone() }))
     }
 
-    /// Delivers the frames for `node` to `hears` from now on.
-    pub fn plug_in(&self, node: NodeId, hears: Arc<dyn FrameHandler>) {
-        let (ear, mut said) = mpsc::channel(ROOM);
-        self.lock().ears.insert(node, ear);
+    /// Delivers the frames for `node` to `handler` from now on.
+    pub fn plug_in(&self, node: NodeId, handler: Arc<dyn FrameHandler>) {
+        let (sender, mut incoming) = mpsc::channel(CAPACITY);
+        self.lock().inboxes.insert(node, sender);
         let cable = self.clone();
         tokio::spawn(async move {
-            while let Some(said) = said.recv().await {
-                match said {
-                    Said::Connected(peer) => hears.connected(peer),
-                    Said::Lost(peer) => hears.lost(peer),
-                    Said::Frame { from, session, frame } => {
+            while let Some(incoming) = incoming.recv().await {
+                match incoming {
+                    PeerEvent::Connected(peer) => handler.connected(peer),
+                    PeerEvent::Lost(peer) => handler.lost(peer),
+                    PeerEvent::Frame { from, session, frame } => {
                         if cable.delivers(pair(node, from), session, &frame) {
-                            hears.heard(from, frame);
+                            handler.on_frame(from, frame);
                         }
                     }
                 }
@@ -98,17 +98,17 @@ impl Cable {
     }
 
     fn delivers(&self, pair: (NodeId, NodeId), session: u64, frame: &Frame) -> bool {
-        let mut inside = self.lock();
-        let swallows = match frame.kind.as_ref().filter(|_| inside.swallows_outcomes) {
+        let mut inner = self.lock();
+        let swallows = match frame.kind.as_ref().filter(|_| inner.swallows_outcomes) {
             Some(Kind::Call(call)) if !call.request.is_empty() => {
-                inside.requests.insert(call.call);
+                inner.requests.insert(call.call);
                 false
             }
-            Some(Kind::Told(told)) => inside.requests.contains(&told.call),
+            Some(Kind::CallReply(outcome)) => inner.requests.contains(&outcome.call),
             Some(_) | None => false,
         };
-        let is_up = inside.up.get(&pair) == Some(&session);
-        drop(inside);
+        let is_up = inner.up.get(&pair) == Some(&session);
+        drop(inner);
         if swallows {
             self.0.swallowed.send_modify(|count| *count += 1);
         }
@@ -117,31 +117,31 @@ impl Cable {
 
     /// Opens a session between two nodes.
     pub fn connect(&self, a: NodeId, b: NodeId) {
-        let mut inside = self.lock();
-        inside.sessions += 1;
-        let session = inside.sessions;
-        inside.up.insert(pair(a, b), session);
-        inside.say(a, Said::Connected(peer(b)));
-        inside.say(b, Said::Connected(peer(a)));
+        let mut inner = self.lock();
+        inner.sessions += 1;
+        let session = inner.sessions;
+        inner.up.insert(pair(a, b), session);
+        inner.deliver(a, PeerEvent::Connected(peer(b)));
+        inner.deliver(b, PeerEvent::Connected(peer(a)));
     }
 
     /// Makes `a` see a different process of node `b`, and waits until it rejects that process.
-    pub async fn until_twin_is_refused(&self, a: NodeId, b: NodeId) -> Vec<(NodeId, Peer)> {
+    pub async fn until_duplicate_is_rejected(&self, a: NodeId, b: NodeId) -> Vec<(NodeId, Peer)> {
         let mut refused = {
-            let inside = self.lock();
-            inside.say(a, Said::Lost(peer(b)));
-            inside.say(a, Said::Connected(Peer { incarnation: 0, ..peer(b) }));
-            inside.refused.subscribe()
+            let inner = self.lock();
+            inner.deliver(a, PeerEvent::Lost(peer(b)));
+            inner.deliver(a, PeerEvent::Connected(Peer { incarnation: 0, ..peer(b) }));
+            inner.refused.subscribe()
         };
         refused.wait_for(|refused| !refused.is_empty()).await.expect("the cable is there").clone()
     }
 
     /// Ends a session and drops its frames in flight.
     pub fn cut(&self, a: NodeId, b: NodeId) {
-        let mut inside = self.lock();
-        inside.up.remove(&pair(a, b));
-        inside.say(a, Said::Lost(peer(b)));
-        inside.say(b, Said::Lost(peer(a)));
+        let mut inner = self.lock();
+        inner.up.remove(&pair(a, b));
+        inner.deliver(a, PeerEvent::Lost(peer(b)));
+        inner.deliver(b, PeerEvent::Lost(peer(a)));
     }
 
     /// Sets whether replies to commands are dropped. Query results are still delivered.
@@ -155,7 +155,7 @@ impl Cable {
     }
 
     /// The number of snapshot transfers that have lost a part.
-    pub fn copies_torn(&self) -> usize {
+    pub fn snapshots_torn(&self) -> usize {
         self.lock().torn.len()
     }
 
@@ -167,20 +167,20 @@ impl Cable {
 
     /// Stops all delivery.
     pub fn unplug(&self) {
-        let mut inside = self.lock();
-        let up: BTreeSet<(NodeId, NodeId)> = inside.up.keys().copied().collect();
+        let mut inner = self.lock();
+        let up: BTreeSet<(NodeId, NodeId)> = inner.up.keys().copied().collect();
         for (a, b) in up {
-            inside.say(a, Said::Lost(peer(b)));
-            inside.say(b, Said::Lost(peer(a)));
+            inner.deliver(a, PeerEvent::Lost(peer(b)));
+            inner.deliver(b, PeerEvent::Lost(peer(a)));
         }
-        inside.up.clear();
-        inside.ears.clear();
+        inner.up.clear();
+        inner.inboxes.clear();
     }
 }
 
 impl Inner {
-    fn say(&self, to: NodeId, said: Said) -> bool {
-        self.ears.get(&to).is_some_and(|ear| ear.try_send(said).is_ok())
+    fn deliver(&self, to: NodeId, event: PeerEvent) -> bool {
+        self.inboxes.get(&to).is_some_and(|sender| sender.try_send(event).is_ok())
     }
 }
 
@@ -198,14 +198,14 @@ impl Carrier for Plug {
     }
 
     fn send(&self, to: NodeId, _lane: Lane, frame: Frame) -> bool {
-        let mut inside = self.cable.lock();
+        let mut inner = self.cable.lock();
         if let Some(Kind::Rows(rows)) = &frame.kind
-            && inside.loses_part == Some(rows.part)
-            && inside.torn.insert((self.node, rows.copy))
+            && inner.loses_part == Some(rows.part)
+            && inner.torn.insert((self.node, rows.copy))
         {
             return true;
         }
-        let Some(session) = inside.up.get(&pair(self.node, to)).copied() else { return false };
-        inside.say(to, Said::Frame { from: self.node, session, frame })
+        let Some(session) = inner.up.get(&pair(self.node, to)).copied() else { return false };
+        inner.deliver(to, PeerEvent::Frame { from: self.node, session, frame })
     }
 }

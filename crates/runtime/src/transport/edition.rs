@@ -49,8 +49,8 @@ impl Agreed {
         Self::at(EDITION_OLDEST)
     }
 
-    fn at(edition: u32) -> Self {
-        Self { edition: Arc::new(AtomicU32::new(edition)), directory: Arc::default() }
+    fn at(cluster_version: u32) -> Self {
+        Self { edition: Arc::new(AtomicU32::new(cluster_version)), directory: Arc::default() }
     }
 
     /// The edition that all nodes support.
@@ -64,36 +64,37 @@ impl Agreed {
     }
 
     /// Registers the open WAL's directory, which records edition `noted`. Later editions are persisted there.
-    pub fn keep_in(&self, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, path: PathBuf, noted: u32) {
+    pub fn persist_in(&self, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, path: PathBuf, noted: u32) {
         self.edition.fetch_max(noted, Ordering::Relaxed);
         *self.directory.lock().unwrap_or_else(PoisonError::into_inner) =
             Some(Directory { disk, clock, path, failed_at: None });
     }
 
     /// Raises the edition, as reported by the catalog or a peer. It takes effect only once it is persisted.
-    pub fn hear(&self, edition: u32) {
-        let edition = edition.min(EDITION);
-        if edition <= self.edition() {
+    pub fn raise_to(&self, cluster_version: u32) {
+        let cluster_version = cluster_version.min(EDITION);
+        if cluster_version <= self.edition() {
             return;
         }
         let mut directory = self.directory.lock().unwrap_or_else(PoisonError::into_inner);
         // Another thread may have persisted it first.
-        let is_to_note = edition >= NOTED_SINCE && edition > self.edition();
-        let is_usable = !is_to_note || directory.as_mut().is_none_or(|directory| directory.note(edition));
-        self.edition.fetch_max(if is_usable { edition } else { NOTED_SINCE - 1 }, Ordering::Relaxed);
+        let must_persist = cluster_version >= NOTED_SINCE && cluster_version > self.edition();
+        let is_usable =
+            !must_persist || directory.as_mut().is_none_or(|directory| directory.note(cluster_version));
+        self.edition.fetch_max(if is_usable { cluster_version } else { NOTED_SINCE - 1 }, Ordering::Relaxed);
     }
 }
 
 impl Directory {
     /// Persists the edition and returns whether that succeeded. Blocks on the disk, once per upgrade.
-    fn note(&mut self, edition: u32) -> bool {
+    fn note(&mut self, cluster_version: u32) -> bool {
         if self.failed_at.is_some_and(|at| self.clock.monotonic() < at + AGAIN) {
             return false;
         }
-        let noted = storage::log::note_edition(&*self.disk, &self.path, edition);
+        let noted = storage::log::note_edition(&*self.disk, &self.path, cluster_version);
         if let (Err(error), None) = (&noted, self.failed_at) {
             let code = codes::EDITION_NOT_NOTED.id;
-            tracing::error!(code, edition, %error, "failed to persist the cluster version");
+            tracing::error!(code, edition = cluster_version, %error, "failed to persist the cluster version");
         }
         self.failed_at = noted.is_err().then(|| self.clock.monotonic());
         noted.is_ok()
@@ -111,16 +112,16 @@ mod tests {
         let (disk, clock) = (SimDisk::new(1), Arc::new(SimClock::new(Duration::ZERO)));
         let (agreed, path) = (Agreed::not_yet(), PathBuf::from("/log"));
         disk.create_dir_all(&path).expect("room");
-        agreed.keep_in(Arc::new(disk.clone()), clock.clone(), path, 0);
-        let heard = || {
-            agreed.hear(EDITION);
+        agreed.persist_in(Arc::new(disk.clone()), clock.clone(), path, 0);
+        let observe = || {
+            agreed.raise_to(EDITION);
             agreed.edition()
         };
         disk.fail_writes(1_000);
-        assert_eq!(heard(), NOTED_SINCE - 1);
+        assert_eq!(observe(), NOTED_SINCE - 1);
         disk.fail_writes(0);
-        assert_eq!(heard(), NOTED_SINCE - 1);
+        assert_eq!(observe(), NOTED_SINCE - 1);
         clock.advance(AGAIN);
-        assert_eq!(heard(), EDITION);
+        assert_eq!(observe(), EDITION);
     }
 }

@@ -35,13 +35,13 @@ pub enum Kind {
     Raft(Raft),
     /// Announces the start or end of a partition's leadership.
     #[prost(message, tag = "2")]
-    Leads(Leads),
+    LeaderAnnouncement(LeaderAnnouncement),
     /// A command or query for a partition that the receiver leads.
     #[prost(message, tag = "3")]
     Call(Call),
     /// The reply to a call.
     #[prost(message, tag = "4")]
-    Told(Told),
+    CallReply(CallReply),
     /// Registers one of the sender's workers for the receiver's work.
     #[prost(message, tag = "5")]
     Worker(Worker),
@@ -53,7 +53,7 @@ pub enum Kind {
     Work(Work),
     /// A worker abandoned an item or sent an invalid response.
     #[prost(message, tag = "8")]
-    GivenBack(GivenBack),
+    Abandoned(AbandonedItem),
     /// Reports usage of a hub's limits to its coordinator. From edition 5 on.
     #[prost(message, tag = "130")]
     QuotaRequest(Quotas),
@@ -86,23 +86,23 @@ pub enum Kind {
     Leaving(Leaving),
     /// The sender's reachable peers and health.
     #[prost(message, tag = "16")]
-    Hears(Hears),
+    PeerStatus(PeerStatus),
     /// Pins a partition's leadership to a node.
     #[prost(message, tag = "17")]
     Hold(Hold),
     /// Requests a node lease from a seed node.
     #[prost(message, tag = "18")]
-    AsksLease(AsksLease),
+    NodeLeaseRequest(NodeLeaseRequest),
     /// Grants a node lease.
     #[prost(message, tag = "19")]
-    GrantsLease(GrantsLease),
+    NodeLeaseGrant(NodeLeaseGrant),
     /// Asks a seed node to persist a group's new lineage.
     #[prost(message, tag = "20")]
-    Begins(Begun),
+    Begins(NewLineage),
     /// The seed node has persisted it, and no longer lets nodes serve under an older lineage.
     #[prost(message, tag = "21")]
-    Began(Begun),
-    /// A request to the receiving node itself, answered with [`Told`]. Nodes before edition 5 ignore it.
+    Began(NewLineage),
+    /// A request to the receiving node itself, answered with [`CallReply`]. Nodes before edition 5 ignore it.
     #[prost(message, tag = "110")]
     NodeCall(NodeCall),
 }
@@ -110,7 +110,7 @@ pub enum Kind {
 /// A request to a node rather than to a partition's leader.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NodeCall {
-    /// Returned in [`Told`].
+    /// Returned in [`CallReply`].
     #[prost(uint64, tag = "1")]
     pub call: u64,
     /// Selects the handler, which defines the encoding of `body`. Numbers are never reused.
@@ -143,7 +143,7 @@ pub struct Raft {
 
 /// Whether the sender leads a partition. Sent for each led partition when a session starts, and on every change.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Leads {
+pub struct LeaderAnnouncement {
     /// The hub, 0 for the catalog.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
@@ -163,7 +163,7 @@ pub struct Leads {
 /// A command or query for a partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Call {
-    /// Returned in [`Told`]; 0 if no reply is expected.
+    /// Returned in [`CallReply`]; 0 if no reply is expected.
     #[prost(uint64, tag = "1")]
     pub call: u64,
     /// The hub, 0 for the catalog.
@@ -176,7 +176,7 @@ pub struct Call {
     pub request: Bytes,
     /// A query (see `calls`), or empty.
     #[prost(bytes = "bytes", tag = "5")]
-    pub question: Bytes,
+    pub query: Bytes,
     /// The completion token of a worker's result, or empty. The receiver frees its slot.
     #[prost(string, tag = "6")]
     pub token: String,
@@ -184,7 +184,7 @@ pub struct Call {
 
 /// The reply to a [`Call`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Told {
+pub struct CallReply {
     /// The call's number.
     #[prost(uint64, tag = "1")]
     pub call: u64,
@@ -230,7 +230,7 @@ pub struct Worker {
     pub keeps_short: bool,
     /// The receiver's limit on items across all kinds; 0 for none.
     #[prost(uint32, tag = "11")]
-    pub at_once: u32,
+    pub concurrency_max: u32,
     /// The sender has a backlog for it, so the receiver should pause. Older nodes ignore this.
     #[prost(bool, tag = "12")]
     pub is_behind: bool,
@@ -300,7 +300,7 @@ pub struct Work {
 
 /// An item that a worker did not complete.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct GivenBack {
+pub struct AbandonedItem {
     #[prost(uint32, tag = "1")]
     pub hub: u32,
     /// Its completion token; empty if the worker sent none.
@@ -308,13 +308,13 @@ pub struct GivenBack {
     pub token: String,
     /// The response was invalid.
     #[prost(bool, tag = "3")]
-    pub spoilt: bool,
+    pub is_invalid: bool,
     /// Without a token: the instance whose turn it was.
     #[prost(string, tag = "4")]
     pub instance: String,
     /// The name that the worker reported as unregistered; empty for other causes.
     #[prost(string, tag = "5")]
-    pub lacked: String,
+    pub unregistered: String,
 }
 
 /// Subscribes to an instance in a partition that the receiver leads.
@@ -454,7 +454,7 @@ pub struct CatalogMoved {
 /// The sender's connected peers and its status. Sent on every change.
 #[expect(clippy::struct_excessive_bools, reason = "the wire's fields")]
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Hears {
+pub struct PeerStatus {
     #[prost(uint64, repeated, tag = "1")]
     pub nodes: Vec<u64>,
     /// The sender's edition; 0 means 1.
@@ -493,7 +493,7 @@ pub struct Hold {
 
 /// A node lease request to a seed node.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct AsksLease {
+pub struct NodeLeaseRequest {
     /// The request time in microseconds on the sender's clock. The reply echoes it.
     #[prost(uint64, tag = "1")]
     pub asked: u64,
@@ -504,8 +504,8 @@ pub struct AsksLease {
 
 /// A seed node's grant of a node lease.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct GrantsLease {
-    /// See [`AsksLease::asked`].
+pub struct NodeLeaseGrant {
+    /// See [`NodeLeaseRequest::asked`].
     #[prost(uint64, tag = "1")]
     pub asked: u64,
     /// The lease's duration in microseconds, counted from `asked`.
@@ -513,7 +513,7 @@ pub struct GrantsLease {
     pub length: u64,
     /// Groups with a new lineage, if the requester does not know all of them.
     #[prost(message, repeated, tag = "3")]
-    pub lineages: Vec<Begun>,
+    pub lineages: Vec<NewLineage>,
     /// The seed node's wall-clock time in microseconds since 1970; 0 if not reported.
     #[prost(uint64, tag = "4")]
     pub wall: u64,
@@ -521,7 +521,7 @@ pub struct GrantsLease {
 
 /// A group that has started a new lineage.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Begun {
+pub struct NewLineage {
     /// The hub, 0 for the catalog.
     #[prost(uint32, tag = "1")]
     pub hub: u32,
@@ -532,14 +532,14 @@ pub struct Begun {
     pub lineage: u64,
 }
 
-impl From<(Group, Lineage)> for Begun {
+impl From<(Group, Lineage)> for NewLineage {
     fn from(((hub, partition), lineage): (Group, Lineage)) -> Self {
         Self { hub: hub.0, partition: partition.0, lineage: lineage.0 }
     }
 }
 
-impl From<Begun> for (Group, Lineage) {
-    fn from(begun: Begun) -> Self {
+impl From<NewLineage> for (Group, Lineage) {
+    fn from(begun: NewLineage) -> Self {
         ((HubId(begun.hub), PartitionId(begun.partition)), Lineage(begun.lineage))
     }
 }

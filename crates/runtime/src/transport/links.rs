@@ -47,7 +47,7 @@ pub trait FrameHandler: Send + Sync + std::fmt::Debug {
     /// A session begins.
     fn connected(&self, peer: Peer);
     /// A frame was received.
-    fn heard(&self, from: NodeId, frame: Frame);
+    fn on_frame(&self, from: NodeId, frame: Frame);
     /// The session has ended. Unanswered frames may or may not have arrived.
     fn lost(&self, peer: Peer);
     /// A peer reports that this node was removed.

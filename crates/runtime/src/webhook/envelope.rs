@@ -295,20 +295,26 @@ mod tests {
             lease: Some(lease.clone()),
         };
         for (what, site) in [(Lifecycle::Lost, "west"), (Lifecycle::Acquired, "east")] {
-            let told = cloud_event(&origin, &event(what));
-            assert_eq!(told["type"], format!("outlast.lease.{}", word(what)));
-            assert_eq!((&told["subject"], &told["data"]["site"]), (&site.into(), &site.into()));
-            assert_eq!((&told["data"]["cause"], &told["data"]["epoch"]), (&"failover".into(), &5.into()));
+            let envelope = cloud_event(&origin, &event(what));
+            assert_eq!(envelope["type"], format!("outlast.lease.{}", word(what)));
+            assert_eq!((&envelope["subject"], &envelope["data"]["site"]), (&site.into(), &site.into()));
+            assert_eq!(
+                (&envelope["data"]["cause"], &envelope["data"]["epoch"]),
+                (&"failover".into(), &5.into())
+            );
         }
         let kind = |batch| body((Format::CloudEvents, batch), &origin, &[event(Lifecycle::Lost)]).0;
         assert!(!kind(1).contains("-batch") && kind(10).contains("-batch"), "whatever the load is");
         let (_, body) = body((Format::EventGrid, 1), &origin, &[event(Lifecycle::Lost)]);
-        let told: Value = serde_json::from_str(&body).expect("it is JSON");
+        let envelope: Value = serde_json::from_str(&body).expect("it is JSON");
         assert_eq!(
-            (&told[0]["subject"], &told[0]["eventType"]),
+            (&envelope[0]["subject"], &envelope[0]["eventType"]),
             (&"durable/lease/Lost".into(), &"leaseEvent".into())
         );
-        assert_eq!((&told[0]["data"]["hubName"], &told[0]["data"]["hub"]), (&"orders".into(), &Value::Null));
+        assert_eq!(
+            (&envelope[0]["data"]["hubName"], &envelope[0]["data"]["hub"]),
+            (&"orders".into(), &Value::Null)
+        );
     }
 
     #[test]

@@ -34,7 +34,7 @@ async fn owned_by_blue() -> Guarded {
             guarded.server.node.catalog().propose(Command::CreateCredential(credential)).await.unwrap();
         }
     }
-    guarded.let_in("ann", Role::Operator, &[]).await;
+    guarded.add_credential("ann", Role::Operator, &[]).await;
     assert_eq!(post(&guarded, "ann", "/api/v1/hubs", json!({ "name": OWN, "app": "blue" })).await, 201);
     guarded
 }

@@ -17,7 +17,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
-use ingress::auth::NEWCOMERS_MAX;
+use ingress::auth::UNAUTHENTICATED_MAX;
 use ingress::grpc::Rpc;
 use node::credentials::token_hash;
 use outlast_proto::durable_task as proto;
@@ -69,7 +69,7 @@ impl Guarded {
         };
         let disk = Arc::clone(&platform.disk);
         let now = platform.clock.wall();
-        let authority = CertificateAuthority::found(ClusterId([7; 16]), now).expect("an authority");
+        let authority = CertificateAuthority::found(ClusterId([7; 16]), now).expect("a CA");
         disk.create_dir_all(Path::new("/tls")).expect("a directory");
         renew(&*disk, &authority, now);
         put(&*disk, "/tls/clients.pem", authority.certificate_pem());
@@ -89,11 +89,11 @@ impl Guarded {
     }
 
     /// Creates a credential whose token is its name.
-    async fn let_in(&self, name: &str, role: Role, hubs: &[&str]) {
-        self.let_in_by(name, token_hash(name).to_vec(), role, hubs).await;
+    async fn add_credential(&self, name: &str, role: Role, hubs: &[&str]) {
+        self.add_credential_as(name, token_hash(name).to_vec(), role, hubs).await;
     }
 
-    async fn let_in_by(&self, name: &str, secret_hash: Vec<u8>, role: Role, hubs: &[&str]) {
+    async fn add_credential_as(&self, name: &str, secret_hash: Vec<u8>, role: Role, hubs: &[&str]) {
         let command = Command::CreateCredential(CreateCredential {
             app: String::new(),
             name: name.to_owned(),
@@ -115,7 +115,7 @@ impl Guarded {
     ) -> std::io::Result<TlsStream<TcpStream>> {
         let root = CertificateDer::from_pem_slice(self.authority.certificate_pem().as_bytes());
         let mut roots = rustls::RootCertStore::empty();
-        roots.add(root.expect("a certificate")).expect("it is an authority's");
+        roots.add(root.expect("a certificate")).expect("it is a CA certificate");
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
@@ -210,11 +210,11 @@ async fn call(channel: &Channel, rpc: Rpc, token: Option<&str>, hub: &str) -> Re
         metadata.insert("authorization", format!("Bearer {token}").parse().expect("a token"));
     }
     let mut client = tonic::client::Grpc::new(channel.clone());
-    client.ready().await.expect("the connection lives");
+    client.ready().await.expect("the connection is open");
     let path = rpc.path().parse().expect("a path");
     let codec = outlast_proto::codec::Codec::<(), ()>::default();
-    let asked = client.server_streaming(request, path, codec);
-    tokio::time::timeout(DEADLINE, asked).await.expect("an answer in time").map(drop)
+    let result = client.server_streaming(request, path, codec);
+    tokio::time::timeout(DEADLINE, result).await.expect("an answer in time").map(drop)
 }
 
 async fn ask(
@@ -247,7 +247,7 @@ async fn send(
     if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
-    http.ready().await.expect("the connection lives");
+    http.ready().await.expect("the connection is open");
     let sent = http.send_request(request.body(Full::from(json)).expect("a request"));
     let answer: Response<Incoming> =
         tokio::time::timeout(DEADLINE, sent).await.expect("in time").expect("an answer");
@@ -262,8 +262,8 @@ async fn each_role_has_its_listed_permissions_only_on_its_own_hubs() {
     let mut wrong: Vec<String> = Vec::new();
     for role in ROLES {
         let (of_one, of_all) = (role_name(role), format!("{}-of-all", role_name(role)));
-        guarded.let_in(of_one, role, &[OWN]).await;
-        guarded.let_in(&of_all, role, &[]).await;
+        guarded.add_credential(of_one, role, &[OWN]).await;
+        guarded.add_credential(&of_all, role, &[]).await;
         for (name, hub) in [(of_one, OWN), (of_one, OTHER), (of_all.as_str(), OTHER)] {
             let is_for_all = name != of_one;
             let may = |action| (is_for_all || hub == OWN) && grants(role).contains(&action);
@@ -297,9 +297,9 @@ async fn each_role_has_its_listed_permissions_only_on_its_own_hubs() {
 async fn hub_security_admin_manages_and_sees_only_that_hubs_credentials() {
     const ALL: &str = "/api/v1/credentials";
     let guarded = Guarded::start().await;
-    guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
+    guarded.add_credential("ann", Role::SecurityAdmin, &[OWN]).await;
     for (name, hubs) in [("all", &[][..]), ("both", &[OWN, OTHER]), ("stranger", &[OTHER])] {
-        guarded.let_in(name, Role::Viewer, hubs).await;
+        guarded.add_credential(name, Role::Viewer, hubs).await;
     }
     let mut http = guarded.http().await;
     let mut ann = async |method, path: &str, json| send(&mut http, (method, path), Some("ann"), json).await;
@@ -324,12 +324,12 @@ async fn hub_security_admin_manages_and_sees_only_that_hubs_credentials() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_health_is_served_without_credentials() {
     let guarded = Guarded::start().await;
-    assert!(guarded.server.locks_everybody_out().await, "there is no credential");
-    guarded.let_in("ann", Role::Viewer, &[]).await;
-    assert!(!guarded.server.locks_everybody_out().await);
+    assert!(guarded.server.rejects_all_callers().await, "there is no credential");
+    guarded.add_credential("ann", Role::Viewer, &[]).await;
+    assert!(!guarded.server.rejects_all_callers().await);
     let (grpc, mut http) = (guarded.grpc().await, guarded.http().await);
     for token in [None, Some("bob")] {
-        let refused = call(&grpc, Rpc::GetInstance, token, OWN).await.expect_err("nobody is known");
+        let refused = call(&grpc, Rpc::GetInstance, token, OWN).await.expect_err("no caller is known");
         assert_eq!(refused.code(), Code::Unauthenticated, "{refused}");
         let answer = ask(&mut http, ("GET", "/api/v1/hubs"), token, OWN).await;
         assert_eq!(answer.status(), 401);
@@ -355,17 +355,17 @@ async fn tls_loopback_listener_requires_credentials_and_the_open_one_does_not() 
     let guarded = Guarded::start_with(&settings).await;
     let server = &guarded.server;
     assert_eq!(server.guarded(), [server.grpc()[1], server.http()[1]]);
-    assert!(!server.locks_everybody_out().await, "a credential can be made at the open one");
+    assert!(!server.rejects_all_callers().await, "a credential can be made at the open one");
     let open = TaskHubSidecarServiceClient::connect(format!("http://{}", server.grpc()[0])).await;
     open.expect("it listens").hello(()).await.expect("nothing is asked");
     assert_eq!(suites::Client(server.http()[0]).get("/api/v1/hubs").await.0, 200);
     let status = suites::Client(server.http()[0]).get("/api/v1/status").await.1;
     assert_eq!(status["guarded"], serde_json::json!([status["grpc"][1], status["http"][1]]));
 
-    guarded.let_in("ann", Role::Viewer, &[]).await;
-    guarded.let_in("worker", Role::Worker, &[]).await;
+    guarded.add_credential("ann", Role::Viewer, &[]).await;
+    guarded.add_credential("worker", Role::Worker, &[]).await;
     let (grpc, mut http) = (guarded.grpc().await, guarded.http().await);
-    let refused = call(&grpc, Rpc::Hello, None, OWN).await.expect_err("there is no proof");
+    let refused = call(&grpc, Rpc::Hello, None, OWN).await.expect_err("there are no credentials");
     assert_eq!(refused.code(), Code::Unauthenticated);
     call(&grpc, Rpc::Hello, Some("worker"), OWN).await.expect("it is known");
     for (token, status) in [(None, 401), (Some("ann"), 200)] {
@@ -378,7 +378,7 @@ async fn tls_loopback_listener_requires_credentials_and_the_open_one_does_not() 
 async fn new_token_works_immediately_on_a_node_that_was_not_notified() {
     let guarded = Guarded::start().await;
     let mut http = guarded.http().await;
-    guarded.let_in("ann", Role::Viewer, &[]).await;
+    guarded.add_credential("ann", Role::Viewer, &[]).await;
     let bob = CreateCredential {
         name: "bob".to_owned(),
         secret_hash: token_hash("bob").to_vec().into(),
@@ -393,8 +393,8 @@ async fn new_token_works_immediately_on_a_node_that_was_not_notified() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_worker_loses_its_stream_and_its_next_call() {
     let guarded = Guarded::start().await;
-    guarded.let_in("worker", Role::Worker, &[]).await;
-    let proof = |mut request: tonic::Request<()>| {
+    guarded.add_credential("worker", Role::Worker, &[]).await;
+    let authorize = |mut request: tonic::Request<()>| {
         request.metadata_mut().insert(
             "authorization",
             HeaderValue::from_static("Bearer worker")
@@ -404,7 +404,7 @@ async fn a_revoked_worker_loses_its_stream_and_its_next_call() {
         );
         Ok::<_, Status>(request)
     };
-    let mut client = TaskHubSidecarServiceClient::with_interceptor(guarded.grpc().await, proof);
+    let mut client = TaskHubSidecarServiceClient::with_interceptor(guarded.grpc().await, authorize);
     client.hello(()).await.expect("it may connect");
     let items = client.get_work_items(proto::GetWorkItemsRequest::default()).await;
     let mut items = items.expect("it may work").into_inner();
@@ -421,20 +421,20 @@ async fn a_revoked_worker_loses_its_stream_and_its_next_call() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_that_were_begun_before_a_revocation_do_nothing_after_it() {
     let guarded = Guarded::start().await;
-    guarded.let_in("ann", Role::Operator, &[]).await;
+    guarded.add_credential("ann", Role::Operator, &[]).await;
     let channel = guarded.grpc().await;
     let begun = |rpc: Rpc| {
-        let (say, said) = tokio::sync::mpsc::channel(1);
-        let mut request = tonic::Request::new(tokio_stream::wrappers::ReceiverStream::new(said));
+        let (sender, receiver) = tokio::sync::mpsc::channel(1);
+        let mut request = tonic::Request::new(tokio_stream::wrappers::ReceiverStream::new(receiver));
         request.metadata_mut().insert("authorization", "Bearer ann".parse().expect("a token"));
         let path = rpc.path().parse().expect("a path");
         let codec = outlast_proto::codec::Codec::<proto::GetInstanceRequest, ()>::default();
         let mut client = tonic::client::Grpc::new(channel.clone());
         let answer = tokio::spawn(async move {
-            client.ready().await.expect("the connection lives");
+            client.ready().await.expect("the connection is open");
             client.client_streaming(request, path, codec).await
         });
-        (say, answer)
+        (sender, answer)
     };
     let message = proto::GetInstanceRequest { instance_id: "a".to_owned(), get_inputs_and_outputs: false };
     let ((late, purge), (soon, wait)) = (begun(Rpc::PurgeInstances), begun(Rpc::WaitForInstanceCompletion));
@@ -460,7 +460,7 @@ async fn calls_that_were_begun_before_a_revocation_do_nothing_after_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn urls_in_responses_use_the_requests_scheme() {
     let guarded = Guarded::start().await;
-    guarded.let_in("ann", Role::Operator, &[]).await;
+    guarded.add_credential("ann", Role::Operator, &[]).await;
     let start = ("POST", "/runtime/webhooks/durabletask/orchestrators/Order");
     let answer = send(&mut guarded.http().await, start, Some("ann"), "1".to_owned()).await;
     assert!(answer.headers()[header::LOCATION].as_bytes().starts_with(b"https://"), "{answer:?}");
@@ -470,7 +470,7 @@ async fn urls_in_responses_use_the_requests_scheme() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_requests_cannot_flood_the_audit_log() {
     let guarded = Guarded::start().await;
-    guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
+    guarded.add_credential("ann", Role::SecurityAdmin, &[OWN]).await;
     let mut http = guarded.http().await;
     let long = "x".repeat(1 << 20);
     for (name, app) in [(&long[..], "shop"), ("shop", &long)] {
@@ -506,8 +506,11 @@ async fn valid_certificate_is_reloaded_and_invalid_one_is_ignored() {
     assert_ne!(second, first, "it is a new one");
     put(&*guarded.disk, "/tls/server.key", "no key");
     certificates.reload();
-    assert_eq!(offered(&certificates), second, "the old one goes on");
-    assert!(Certificates::open(&files, Arc::clone(&guarded.disk), clock).is_err(), "nobody starts with it");
+    assert_eq!(offered(&certificates), second, "the old one still works");
+    assert!(
+        Certificates::open(&files, Arc::clone(&guarded.disk), clock).is_err(),
+        "no server starts with it"
+    );
     guarded.server.stop().await.expect("an orderly stop");
 }
 
@@ -517,10 +520,10 @@ async fn certificate_authenticates_as_the_credential_with_its_name() {
     let (key, now) = (new_key().expect("a key"), guarded.server.node.platform().clock.wall());
     let certificate = guarded.authority.sign(NodeId(2), &key.public, now).expect("a certificate");
     let channel = guarded.grpc_showing(Some((&certificate, &key.pem))).await;
-    let refused = call(&channel, Rpc::Hello, None, OWN).await.expect_err("nobody has the name yet");
+    let refused = call(&channel, Rpc::Hello, None, OWN).await.expect_err("the name is unused");
     assert_eq!(refused.code(), Code::Unauthenticated);
     let name = host_of(ClusterId([7; 16]), NodeId(2));
-    guarded.let_in_by(&name, Vec::new(), Role::Worker, &[OWN]).await;
+    guarded.add_credential_as(&name, Vec::new(), Role::Worker, &[OWN]).await;
     call(&channel, Rpc::Hello, None, OWN).await.expect("it is known");
     let refused = call(&channel, Rpc::Hello, None, OTHER).await.expect_err("it is for one hub");
     assert_eq!(refused.code(), Code::PermissionDenied);
@@ -534,41 +537,44 @@ async fn certificate_authenticates_as_the_credential_with_its_name() {
 async fn idle_clients_do_not_block_others() {
     let guarded = Guarded::start().await;
     let config = guarded.server.node.config().clone();
-    let doors = Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
-    let [grpc, _] = doors.expect("they fit").guarded.expect("there is a certificate");
-    let hasty = Arc::new(Authenticator {
+    let authenticators =
+        Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
+    let [grpc, _] = authenticators.expect("they fit").guarded.expect("there is a certificate");
+    let short_timeout = Arc::new(Authenticator {
         protocol: Protocol::Grpc,
         access: Arc::clone(&grpc.access),
         certificates: Arc::clone(&grpc.certificates),
         failures: Arc::default(),
-        newcomers: Arc::default(),
+        unauthenticated: Arc::default(),
         clock: Arc::clone(&grpc.clock),
-        patience: Duration::from_millis(300),
+        timeout: Duration::from_millis(300),
     });
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     let silent = TcpStream::connect(address).await.expect("it listens");
-    let (stream, _) = listener.accept().await.expect("somebody is there");
-    assert!(Arc::clone(&hasty).receive(stream).await.is_none(), "it did not encrypt");
+    let (stream, _) = listener.accept().await.expect("a client connects");
+    assert!(Arc::clone(&short_timeout).receive(stream).await.is_none(), "it did not encrypt");
     let (encrypted, received) = tokio::join!(guarded.tls(address, b"h2", None), async {
-        let (stream, _) = listener.accept().await.expect("somebody is there");
-        Arc::clone(&hasty).receive(stream).await
+        let (stream, _) = listener.accept().await.expect("a client connects");
+        Arc::clone(&short_timeout).receive(stream).await
     });
-    assert!(encrypted.is_ok() && received.is_none(), "it encrypted, and said nothing");
-    let speaks = async {
+    assert!(encrypted.is_ok() && received.is_none(), "it completed TLS and sent nothing");
+    let client_side = async {
         let mut stream = guarded.tls(address, b"h2", None).await.expect("a connection");
         tokio::io::AsyncWriteExt::write_all(&mut stream, b"PRI").await.expect("it is open");
         stream
     };
     let lenient = Arc::new(Authenticator {
-        patience: Duration::from_secs(1),
-        ..Arc::into_inner(hasty).expect("nobody is in")
+        timeout: Duration::from_secs(1),
+        ..Arc::into_inner(short_timeout).expect("no client is admitted")
     });
-    let (_open, received) = tokio::join!(speaks, async {
-        lenient.receive(listener.accept().await.expect("somebody is there").0).await
+    let (_open, received) = tokio::join!(client_side, async {
+        lenient.receive(listener.accept().await.expect("a client connects").0).await
     });
-    let (_, visitor) = received.expect("it has said something");
-    tokio::time::timeout(DEADLINE, visitor.stay(std::future::pending())).await.expect("it proved nothing");
+    let (_, connection) = received.expect("it has sent data");
+    tokio::time::timeout(DEADLINE, connection.stay(std::future::pending()))
+        .await
+        .expect("it did not authenticate");
     drop(silent);
     guarded.server.stop().await.expect("an orderly stop");
 }
@@ -576,33 +582,34 @@ async fn idle_clients_do_not_block_others() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unauthenticated_connections_are_limited_per_address() {
     let guarded = Guarded::start().await;
-    guarded.let_in("ann", Role::Worker, &[OWN]).await;
+    guarded.add_credential("ann", Role::Worker, &[OWN]).await;
     let config = guarded.server.node.config().clone();
-    let doors = Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
-    let [authenticator, _] = doors.expect("they fit").guarded.expect("there is a certificate");
+    let authenticators =
+        Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
+    let [authenticator, _] = authenticators.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");
-    let comes = async || {
-        let speaks = async {
+    let connect = async || {
+        let client_side = async {
             let mut stream = guarded.tls(address, b"h2", None).await?;
             // Otherwise the write waits for the ACK of the last handshake message.
             stream.get_ref().0.set_nodelay(true)?;
             tokio::io::AsyncWriteExt::write_all(&mut stream, b"PRI").await?;
             std::io::Result::Ok(stream)
         };
-        let (_open, received) = tokio::join!(speaks, async {
-            Arc::clone(&authenticator).receive(listener.accept().await.expect("somebody is there").0).await
+        let (_open, received) = tokio::join!(client_side, async {
+            Arc::clone(&authenticator).receive(listener.accept().await.expect("a client connects").0).await
         });
-        received.map(|(_, visitor)| visitor)
+        received.map(|(_, connection)| connection)
     };
-    let mut visitors = Vec::new();
-    for _ in 0..NEWCOMERS_MAX {
-        visitors.push(comes().await.expect("there is room"));
+    let mut connections = Vec::new();
+    for _ in 0..UNAUTHENTICATED_MAX {
+        connections.push(connect().await.expect("there is room"));
     }
-    assert!(comes().await.is_none(), "it is one too many");
-    let mut proof = ::http::HeaderMap::new();
-    proof.insert(header::AUTHORIZATION, HeaderValue::from_static("Bearer ann"));
-    visitors[0].identify(&proof).await.expect("she is known");
-    assert!(comes().await.is_some(), "who has proved something counts no more");
+    assert!(connect().await.is_none(), "it is one too many");
+    let mut headers = ::http::HeaderMap::new();
+    headers.insert(header::AUTHORIZATION, HeaderValue::from_static("Bearer ann"));
+    connections[0].identify(&headers).await.expect("the caller is known");
+    assert!(connect().await.is_some(), "authenticated connections do not count");
     guarded.server.stop().await.expect("an orderly stop");
 }

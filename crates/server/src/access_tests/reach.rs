@@ -11,8 +11,8 @@ use super::*;
 async fn hub_operator_cannot_make_a_node_post_to_a_url() {
     let guarded =
         Guarded::start_with(&[("security.trust_loopback", "false"), ("location.site", "east")]).await;
-    guarded.let_in("team", Role::Operator, &[OWN]).await;
-    guarded.let_in("all", Role::Operator, &[]).await;
+    guarded.add_credential("team", Role::Operator, &[OWN]).await;
+    guarded.add_credential("all", Role::Operator, &[]).await;
     guarded.server.node.hub(OWN).await.expect("it is there");
     let (mut http, path) = (guarded.http().await, format!("/api/v1/hubs/{OWN}/lease/policy"));
     let (one, other) = (Some("http://127.0.0.1:4002/api/v1/approvals/1"), Some("https://probe.example/"));
@@ -35,7 +35,7 @@ async fn hub_operator_cannot_make_a_node_post_to_a_url() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wait_over_http_ends_with_its_credential() {
     let guarded = Guarded::start().await;
-    guarded.let_in("ann", Role::Client, &[]).await;
+    guarded.add_credential("ann", Role::Client, &[]).await;
     let hub = guarded.server.node.hub(OWN).await.expect("it is there");
     let (mut http, path) = (guarded.http().await, format!("/api/v1/hubs/{OWN}/instances"));
     let start = json!({ "name": "Order", "id": "a" }).to_string();
@@ -56,7 +56,7 @@ async fn a_wait_over_http_ends_with_its_credential() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn credentials_cannot_use_reserved_audit_names() {
     let guarded = Guarded::start().await;
-    guarded.let_in("ann", Role::SecurityAdmin, &[OWN]).await;
+    guarded.add_credential("ann", Role::SecurityAdmin, &[OWN]).await;
     let mut http = guarded.http().await;
     for name in [runtime::auth::Principal::Local.name(), "outlast"] {
         let new = json!({ "name": name, "roles": ["operator"], "hubs": [OWN] }).to_string();
@@ -68,7 +68,7 @@ async fn credentials_cannot_use_reserved_audit_names() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn body_delayed_until_after_revocation_has_no_effect() {
     let guarded = Guarded::start().await;
-    guarded.let_in("thief", Role::SecurityAdmin, &[]).await;
+    guarded.add_credential("thief", Role::SecurityAdmin, &[]).await;
     let address = *guarded.server.http().last().expect("it listens");
     let mut stream = guarded.tls(address, b"http/1.1", None).await.expect("a connection");
     let body = json!({ "name": "again", "roles": ["security-admin"] }).to_string();
@@ -78,8 +78,8 @@ async fn body_delayed_until_after_revocation_has_no_effect() {
         body.len()
     );
     stream.write_all(head.as_bytes()).await.expect("it reads");
-    let mut let_in = *b"HTTP/1.1 100 Continue\r\n\r\n";
-    stream.read_exact(&mut let_in).await.expect("the body is asked for");
+    let mut continue_line = *b"HTTP/1.1 100 Continue\r\n\r\n";
+    stream.read_exact(&mut continue_line).await.expect("the body is asked for");
     let revoke = Command::RemoveCredential(RemoveCredential { name: "thief".to_owned() });
     guarded.server.node.catalog().propose(revoke).await.expect("the catalog answers");
     guarded.server.api.access().ask(&guarded.server.node).await.expect("the catalog answers");
@@ -94,34 +94,34 @@ async fn body_delayed_until_after_revocation_has_no_effect() {
 async fn connection_closes_when_its_certificates_ca_is_removed() {
     let guarded = Guarded::start().await;
     let now = guarded.server.node.platform().clock.wall();
-    let next = CertificateAuthority::found(ClusterId([8; 16]), now).expect("an authority");
+    let next = CertificateAuthority::found(ClusterId([8; 16]), now).expect("a CA");
     put(
         &*guarded.disk,
         "/tls/clients.pem",
         &[guarded.authority.certificate_pem(), next.certificate_pem()].concat(),
     );
-    let doors = Authenticators::new(
+    let authenticators = Authenticators::new(
         guarded.server.node.config(),
         guarded.server.node.platform(),
         guarded.server.api.access(),
     );
-    let [authenticator, _] = doors.expect("they fit").guarded.expect("there is a certificate");
+    let [authenticator, _] = authenticators.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let comes = async |authority: &CertificateAuthority| {
+    let connect = async |authority: &CertificateAuthority| {
         let key = new_key().expect("a key");
         let certificate = authority.sign(NodeId(2), &key.public, now).expect("a certificate");
-        let speaks = async {
+        let client_side = async {
             let address = listener.local_addr().expect("it is bound");
             let mut stream = guarded.tls(address, b"h2", Some((&certificate, &key.pem))).await?;
             stream.write_all(b"PRI").await.map(|()| stream)
         };
-        let (_open, received) = tokio::join!(speaks, async {
-            Arc::clone(&authenticator).receive(listener.accept().await.expect("somebody is there").0).await
+        let (_open, received) = tokio::join!(client_side, async {
+            Arc::clone(&authenticator).receive(listener.accept().await.expect("a client connects").0).await
         });
-        received.expect("his authority counts").1
+        received.expect("its CA is trusted").1
     };
-    let visitors = [comes(&guarded.authority).await, comes(&next).await];
-    let ended = || visitors.each_ref().map(|it| it.stay(std::future::pending()).now_or_never().is_some());
+    let connections = [connect(&guarded.authority).await, connect(&next).await];
+    let ended = || connections.each_ref().map(|it| it.stay(std::future::pending()).now_or_never().is_some());
     assert_eq!(ended(), [false, false]);
     put(&*guarded.disk, "/tls/clients.pem", next.certificate_pem());
     authenticator.certificates.reload();

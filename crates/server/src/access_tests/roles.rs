@@ -113,7 +113,7 @@ fn every_cluster_wide_route_is_listed() {
 async fn cluster_wide_credential_is_limited_to_its_role() {
     let guarded = Guarded::start().await;
     for role in ROLES {
-        guarded.let_in(role_name(role), role, &[]).await;
+        guarded.add_credential(role_name(role), role, &[]).await;
     }
     let mut http = guarded.http().await;
     for (method, path, expected) in WHO_MAY {
@@ -147,7 +147,7 @@ async fn creating_a_hub_afresh_requires_operator_and_recovery_admin() {
     let hub = async || guarded.server.node.hub("default").await.expect("it is there").id();
     let before = hub().await;
     for role in ROLES {
-        guarded.let_in(role_name(role), role, &[]).await;
+        guarded.add_credential(role_name(role), role, &[]).await;
         assert_eq!(wipe(role_name(role)).await, Err(Code::PermissionDenied), "{role:?}");
     }
     assert_eq!(hub().await, before);
@@ -159,10 +159,10 @@ async fn creating_a_hub_afresh_requires_operator_and_recovery_admin() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_request_cannot_reach_beyond_the_role_through_its_body() {
     let guarded = Guarded::start().await;
-    guarded.let_in("operator", Role::Operator, &[]).await;
-    guarded.let_in("hub-operator", Role::Operator, &[OWN]).await;
-    guarded.let_in("recovery", Role::RecoveryAdmin, &[]).await;
-    guarded.let_in("hub-recovery", Role::RecoveryAdmin, &[OWN]).await;
+    guarded.add_credential("operator", Role::Operator, &[]).await;
+    guarded.add_credential("hub-operator", Role::Operator, &[OWN]).await;
+    guarded.add_credential("recovery", Role::RecoveryAdmin, &[]).await;
+    guarded.add_credential("hub-recovery", Role::RecoveryAdmin, &[OWN]).await;
     let mut http = guarded.http().await;
     let mut post = async |name: &str, path: &str, body: &str| {
         send(&mut http, ("POST", &format!("/api/v1/{path}")), Some(name), body.to_owned()).await

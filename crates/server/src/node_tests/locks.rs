@@ -24,11 +24,11 @@ fn asks(instance: &str, entities: [&str; 2]) -> Message {
 
 async fn until_locked(client: &Client, wanted: &Value) {
     let of_each = |it: &Value| json!([it["id"], it["locked_by"]["waiting"], it["locked_by"]["troubles"]]);
-    let told = async || -> Value {
+    let fetch = async || -> Value {
         client.get(LOCKED).await.1["entities"].as_array().into_iter().flatten().map(of_each).collect()
     };
-    let so = tokio::time::timeout(Duration::from_secs(30), async { while told().await != *wanted {} }).await;
-    assert!(so.is_ok(), "{}", told().await);
+    let so = tokio::time::timeout(Duration::from_secs(30), async { while fetch().await != *wanted {} }).await;
+    assert!(so.is_ok(), "{}", fetch().await);
 }
 
 /// Lock requests of two nonexistent executions that wait for each other.
@@ -43,7 +43,7 @@ async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
     client.call("POST", "/api/v1/hubs", Some(json!({"name": "default", "partitions": 1}))).await;
     let hub = server.node().hub("default").await.expect("it is there");
     let lineage = hub.feed(PartitionId(0)).await.expect("it is led").lineage;
-    let mut asked = Vec::new();
+    let mut requests = Vec::new();
     // Small batches, because applying an entry restarts for each row that is not loaded.
     for (first, some) in (1_u64..).step_by(40).zip(messages.chunks(40)) {
         let (hub, messages) = (Arc::clone(&hub), some.to_vec());
@@ -55,10 +55,10 @@ async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
             messages,
             from_index: 0,
         };
-        asked.push(async move { hub.ask_partition(PartitionId(0), Command::ReceiveMessages(sent)).await });
+        requests.push(async move { hub.ask_partition(PartitionId(0), Command::ReceiveMessages(sent)).await });
     }
     // Messages are acknowledged to their sender, not answered.
-    tokio::spawn(futures_util::future::join_all(asked));
+    tokio::spawn(futures_util::future::join_all(requests));
     (server, client)
 }
 
@@ -85,23 +85,23 @@ impl Clock for Ahead {
 }
 
 /// Waits until status, health and metrics all report `count` locks with each issue.
-async fn until_told(server: &Server, client: &Client, count: usize) {
-    let told = async || {
+async fn until_reported(server: &Server, client: &Client, count: usize) {
+    let fetch = async || {
         let status = client.get("/api/v1/status").await.1["warnings"].to_string();
         let health = client.get("/api/v1/health").await.1;
         let mut subjects = health["subjects"].as_array().into_iter().flatten();
         let of_hub = subjects.find(|it| it["subject"] == "hub/default").expect("it is there").to_string();
         client.get("/metrics").await;
         let metrics = server.node().metrics().open_metrics();
-        [("OL-3014", "orphaned"), ("OL-3015", "deadlock")].map(|(code, trouble)| {
+        [("OL-3014", "orphaned"), ("OL-3015", "deadlock")].map(|(code, condition)| {
             let line =
-                format!("outlast_entity_locks_troubled{{hub=\"default\",trouble=\"{trouble}\"}} {count}");
+                format!("outlast_entity_locks_troubled{{hub=\"default\",trouble=\"{condition}\"}} {count}");
             (status.contains(code), of_hub.contains(code), metrics.lines().any(|it| it == line))
         })
     };
     let wanted = [(count > 0, count > 0, true); 2];
-    let so = tokio::time::timeout(Duration::from_secs(30), async { while told().await != wanted {} }).await;
-    assert!(so.is_ok(), "{:?}", told().await);
+    let so = tokio::time::timeout(Duration::from_secs(30), async { while fetch().await != wanted {} }).await;
+    assert!(so.is_ok(), "{:?}", fetch().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,9 +109,9 @@ async fn troubled_locks_reach_status_health_and_metrics_once_they_are_a_minute_o
     let usual = platform(&SimDisk::new(1));
     let clock = Arc::new(Ahead(Arc::clone(&usual.clock), AtomicU64::new(0)));
     let (server, client) = deadlocked(Platform { clock: clock.clone(), ..usual }).await;
-    until_told(&server, &client, 0).await;
+    until_reported(&server, &client, 0).await;
     clock.1.store(120, Ordering::Relaxed);
-    until_told(&server, &client, 2).await;
+    until_reported(&server, &client, 2).await;
     server.stop().await.expect("it stops");
 }
 
@@ -132,7 +132,7 @@ async fn deadlocked_and_orphaned_locks_are_reported_and_released() {
         assert_eq!(cleaned.orphaned_locks_released, released);
     }
     until_locked(&client, &json!([])).await;
-    until_told(&server, &client, 0).await;
+    until_reported(&server, &client, 0).await;
     server.stop().await.expect("it stops");
 }
 
@@ -143,13 +143,13 @@ async fn a_deadlock_is_found_behind_a_thousand_other_locks() {
     let messages: Vec<Message> = (0..1_000).map(other).chain(circle()).collect();
     let (server, client) = planted(platform(&SimDisk::new(1)), &messages).await;
     let path = format!("{LOCKED}&prefix=%40k");
-    let told = async || client.get(&path).await.1["entities"][0]["locked_by"]["troubles"].clone();
+    let fetch = async || client.get(&path).await.1["entities"][0]["locked_by"]["troubles"].clone();
     let both = json!(["orphaned", "deadlock"]);
-    let so = tokio::time::timeout(Duration::from_secs(60), async { while told().await != both {} }).await;
-    assert!(so.is_ok(), "{}", told().await);
+    let so = tokio::time::timeout(Duration::from_secs(60), async { while fetch().await != both {} }).await;
+    assert!(so.is_ok(), "{}", fetch().await);
     let hub = server.node().hub("default").await.expect("it is there");
     let first = hub.locks_until(|| std::future::ready(())).await.expect("it answers");
-    assert_eq!(first.len(), 1_000, "who has no time for all has some to judge");
+    assert_eq!(first.len(), 1_000, "a scan that times out still returns some");
     drop(hub);
     server.stop().await.expect("it stops");
 }

@@ -209,7 +209,7 @@ async fn wait_ends_when_the_hub_is_deleted() {
     assert_eq!(answer.0, 410, "{answer:?}");
     hub.metrics().turns_without_worker.set(1);
     server.node().measure();
-    assert_eq!(hub.metrics().turns_without_worker.get(), 0, "no alert stands for what is deleted");
+    assert_eq!(hub.metrics().turns_without_worker.get(), 0, "a deletion clears its alerts");
     server.stop().await.expect("it stops");
 }
 
@@ -226,7 +226,7 @@ async fn hub_half_created_on_a_full_disk_has_an_unknown_outcome_and_does_not_blo
         client.call("POST", "/api/v1/hubs", Some(json!({"name": name, "partitions": 40}))).await.1["code"]
             .clone()
     };
-    let used = (1 << 30) - disk.free_bytes("/".as_ref()).expect("it says");
+    let used = (1 << 30) - disk.free_bytes("/".as_ref()).expect("it responds");
     disk.set_capacity(Some(used));
     assert_eq!(create("none").await, codes::DISK_FULL.id);
     let apply = async |plan: &Value| {
@@ -234,7 +234,7 @@ async fn hub_half_created_on_a_full_disk_has_an_unknown_outcome_and_does_not_blo
         client.call("POST", "/api/v1/cluster/apply", Some(wanted)).await.1
     };
     let preview = apply(&Value::Null).await;
-    assert!(preview["plan"].is_string(), "looking takes no room: {preview}");
+    assert!(preview["plan"].is_string(), "a preview uses no space: {preview}");
     assert_eq!(apply(&preview["plan"]).await["code"], codes::DISK_FULL.id);
     assert_eq!(client.get("/api/v1/hubs/none").await.0, 404);
     disk.set_capacity(Some(used + (12 << 20)));
@@ -285,8 +285,8 @@ async fn single_node_holds_all_replicas_and_tolerates_no_zone_loss() {
     let fine = json!({"name": "zoned", "survive": "zone", "one_domain_is_fine": true});
     assert_eq!(client.call("POST", "/api/v1/hubs", Some(fine)).await.1["survive"], "zone");
     let (_, status) = client.get("/api/v1/status").await;
-    let stands = status["warnings"].as_array().expect("a list").iter().find(|it| it["code"] == "OL-4014");
-    assert_eq!(stands.expect("it is told")["detail"], "hub zoned: all nodes are in one zone");
+    let warning = status["warnings"].as_array().expect("a list").iter().find(|it| it["code"] == "OL-4014");
+    assert_eq!(warning.expect("it is notified")["detail"], "hub zoned: all nodes are in one zone");
     let (_, plan) = client.get("/api/v1/cluster/plan").await;
     let losses: Vec<&Value> = plan["hubs"].as_array().expect("hubs").iter().map(|it| &it["losses"]).collect();
     assert_eq!(losses, [1, 1, 1], "{plan}");
@@ -303,9 +303,9 @@ async fn hub_creation_is_audited_with_its_caller() {
     }
     let (_, log) = client.get("/api/v1/audit").await;
     let audit_events = log["deeds"].as_array().expect("a list");
-    let told = |audit_event: &Value| ["by", "verb", "on"].map(|field| audit_event[field].clone());
+    let describe = |audit_event: &Value| ["by", "verb", "on"].map(|field| audit_event[field].clone());
     assert_eq!(
-        audit_events.iter().map(told).collect::<Vec<_>>(),
+        audit_events.iter().map(describe).collect::<Vec<_>>(),
         [["local", "create-hub", "orders"].map(Value::from)]
     );
     server.stop().await.expect("everything is on disk");
@@ -344,7 +344,7 @@ async fn plan_applies_as_previewed_or_not_at_all_and_a_locked_cluster_requires_o
         planned["changes"].as_array().expect("a list").iter().map(|change| change["verb"].clone()).collect()
     };
     assert_eq!(verbs(&planned), ["create-hub", "set-charter"]);
-    assert_eq!(client.get("/api/v1/hubs/orders").await.0, 404, "a look changes nothing");
+    assert_eq!(client.get("/api/v1/hubs/orders").await.0, 404, "a read changes nothing");
     let plan = planned["plan"].as_str().expect("a name");
 
     let other = json!({"hubs": {"orders": {"partitions": 3}}});
@@ -357,11 +357,7 @@ async fn plan_applies_as_previewed_or_not_at_all_and_a_locked_cluster_requires_o
     let (status, again) = apply(wanted, Some(plan)).await;
     assert_eq!((status, &again["applied"], verbs(&again).len()), (200, &json!(true), 0), "{again}");
     let more = json!({"hubs": {"mails": {}}});
-    assert_eq!(
-        apply(more, Some(plan)).await.1["code"],
-        "OL-2081",
-        "the plan that was carried out had not this"
-    );
+    assert_eq!(apply(more, Some(plan)).await.1["code"], "OL-2081", "the executed plan did not include this");
     assert_eq!(apply(other, None).await.1["code"], "OL-2082", "a hub keeps its partitions");
 
     let delete = json!({"hubs": {"orders": {"deleted": true}}});
@@ -418,7 +414,7 @@ async fn locked_cluster_takes_drains_pauses_and_trust_from_its_specification() {
     assert_eq!(policy(json!({"resume": "west", "dry_run": true})).await.1["code"], "OL-2080");
     let dry = client.call("PUT", "/api/v1/hubs/orders/placement?dry_run=true", Some(json!({}))).await;
     assert_eq!(dry.1["code"], "OL-2080");
-    assert_eq!(policy(json!({"drain": "west"})).await.0, 200, "whoever drains it can send away what it owns");
+    assert_eq!(policy(json!({"drain": "west"})).await.0, 200, "a drain can hand over what it owns");
     let none = json!({"drained": [], "failover_paused_until": "", "silence_max": "0", "grants": []});
     apply(json!({"hubs": {"orders": {"lease": none}}})).await;
     let (_, shown) = client.get("/api/v1/hubs/orders/lease").await;

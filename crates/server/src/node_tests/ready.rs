@@ -70,21 +70,21 @@ async fn a_node_is_healthy_while_it_starts_and_ready_only_when_queries_work() {
     config.http.listen = vec![client.0];
     let gated = Arc::new(Gated { disk: SimDisk::new(1), reached: Notify::new(), gate: Mutex::new(()) });
     let held = gated.gate.lock().await;
-    let outside = Platform { disk: Arc::<Gated>::clone(&gated), ..platform(&gated.disk) };
+    let gated_platform = Platform { disk: Arc::<Gated>::clone(&gated), ..platform(&gated.disk) };
 
-    let starting = async { Server::start(config, outside).await.expect("it starts") };
-    let asking = async {
+    let starting = async { Server::start(config, gated_platform).await.expect("it starts") };
+    let probe = async {
         gated.reached.notified().await;
         assert_eq!(client.get("/healthz").await.0, 200);
         for path in ["/readyz", "/api/v1/hubs"] {
-            let (status, said) = client.get(path).await;
-            assert_eq!((status, said["code"].as_str()), (503, Some("OL-4004")), "{path}: {said}");
+            let (status, body) = client.get(path).await;
+            assert_eq!((status, body["code"].as_str()), (503, Some("OL-4004")), "{path}: {body}");
         }
         drop(held);
         while client.get("/readyz").await.0 != 200 {}
         assert_eq!(client.get("/api/v1/hubs").await.0, 200);
     };
-    let both = Box::pin(async { tokio::join!(starting, asking) });
+    let both = Box::pin(async { tokio::join!(starting, probe) });
     let (server, ()) = tokio::time::timeout(Duration::from_secs(60), both).await.expect("it gets ready");
     server.stop().await.expect("it stops");
 }

@@ -9,7 +9,7 @@ use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use http_api::{Addresses, Filter, NodeApi};
 use node::layout::ReplicasWanted;
-use node::testing::cluster::{Member, Net, PATIENCE, begin, instance, start, three};
+use node::testing::cluster::{Member, Net, TIMEOUT, begin, instance, start, three};
 use partition::replica::stale_reads::StaleReads;
 use runtime::observe::codes;
 use runtime::observe::metrics::Metrics;
@@ -24,9 +24,9 @@ fn api(member: &Member) -> NodeApi {
 }
 
 /// Waits until its status reports ready, or not ready with a reason.
-async fn says_ready(member: &Member, ready: bool) {
+async fn wait_for_readiness(member: &Member, ready: bool) {
     let api = api(member);
-    let said = async {
+    let reported = async {
         loop {
             let status = api.status().await;
             if status.ready == ready {
@@ -34,7 +34,7 @@ async fn says_ready(member: &Member, ready: bool) {
             }
         }
     };
-    let warnings = tokio::time::timeout(PATIENCE, said).await.expect("it comes to that");
+    let warnings = tokio::time::timeout(TIMEOUT, reported).await.expect("the condition is reached");
     let is_warned = warnings.iter().any(|warning| warning.code == codes::NOT_SERVING.id);
     assert_eq!(is_warned, !ready, "{warnings:?}");
 }
@@ -52,20 +52,20 @@ async fn node_stops_serving_until_it_regains_a_seed_node_quorum() {
     let alone = members.remove(members.iter().position(|member| member.id == at).expect("one of them"));
     let hub = alone.node.hub("lonely").await.expect("the hub opens");
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
-    says_ready(&alone, true).await;
+    wait_for_readiness(&alone, true).await;
     let mut disks = Vec::new();
     for member in members {
         disks.push((member.id.0, member.end(&net).await));
     }
-    says_ready(&alone, false).await;
+    wait_for_readiness(&alone, false).await;
     // A request now waits until there is a leader again.
     let waiting = Arc::clone(&hub);
-    let asked = tokio::spawn(async move { begin(&waiting, "order-2").await });
-    says_ready(&alone, false).await;
-    assert!(!asked.is_finished(), "it is not served meanwhile");
+    let pending = tokio::spawn(async move { begin(&waiting, "order-2").await });
+    wait_for_readiness(&alone, false).await;
+    assert!(!pending.is_finished(), "it is not served meanwhile");
     let (other, disk) = disks.remove(0);
     let back = start(&net, other, disk).await;
-    assert!(matches!(asked.await.expect("no panic"), Reply::Started { .. }));
+    assert!(matches!(pending.await.expect("no panic"), Reply::Started { .. }));
     alone.serves(true).await;
     assert!(hub.instance(&instance("order-1"), false).await.expect("an answer").is_some());
     drop(hub);
@@ -95,16 +95,16 @@ async fn list_returns_local_data_and_names_missing_partitions() {
     assert!((1..6).contains(&away.len()), "they are spread: {away:?}");
 
     let api = api(&members[0]);
-    let looking = || StaleReads::new(Arc::clone(&node.platform().clock), None);
+    let stale_reads = || StaleReads::new(Arc::clone(&node.platform().clock), None);
     let listed = api.instances("spread".to_owned(), Filter::default(), None, 100);
-    let (page, seen) = looking().around(listed).await.expect("some are here");
+    let (page, seen) = stale_reads().around(listed).await.expect("some are here");
     let page = page.expect("a page");
     assert_eq!((seen.expect("it was seen").missing, page.next), (away.clone(), None));
     let is_here = |id: &String| !away.contains(&instance(id).partition(6));
     let here: BTreeSet<String> = (0..12).map(|number| format!("order-{number}")).filter(is_here).collect();
     assert_eq!(page.instances.into_iter().map(|it| it.id).collect::<BTreeSet<_>>(), here);
 
-    let shown = looking().around(api.cached_hub("spread".to_owned())).await;
+    let shown = stale_reads().around(api.cached_hub("spread".to_owned())).await;
     let (shown, seen) = shown.expect("some partitions are here");
     let counts = shown.expect("an answer").expect("it is known").instances.expect("they are counted");
     assert_eq!(counts.values().sum::<u64>(), here.len() as u64);

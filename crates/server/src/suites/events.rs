@@ -94,7 +94,7 @@ async fn until(client: &Client, wanted: impl Fn(&Value) -> bool) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(DEADLINE, so).await.expect("they are so in time");
+    tokio::time::timeout(DEADLINE, so).await.expect("the condition holds in time");
 }
 
 async fn server(disk: &SimDisk, url: &str, format: &str) -> (Server, Client) {
@@ -123,7 +123,7 @@ async fn start_that_creates_its_hub_publishes_an_event() {
     let (server, client) = start(&SimDisk::new(1), &settings).await;
     client.call("POST", "/api/v1/hubs/fresh/instances", Some(json!({"name": "Order", "id": "a"}))).await;
     client.call("POST", "/api/v1/hubs/fresh/instances/a/suspend", None).await;
-    let first = told(&receiver.took(1).await).remove(0);
+    let first = summarize(&receiver.took(1).await).remove(0);
     assert!(first.1.contains("started"), "{first:?}");
     server.stop().await.expect("it stops");
 }
@@ -131,8 +131,8 @@ async fn start_that_creates_its_hub_publishes_an_event() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receiver_that_hangs_delays_no_other() {
     let (receiver, url) = Receiver::start(&[]).await;
-    let deaf = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let deaf_url = format!("http://{}/", deaf.local_addr().expect("it is bound"));
+    let unresponsive = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let deaf_url = format!("http://{}/", unresponsive.local_addr().expect("it is bound"));
     let settings = [
         ("events.posts_max", "1"),
         ("events.timeout", "1m"),
@@ -162,7 +162,7 @@ async fn start_and_end(client: &Client, id: &str) {
     client.call("POST", &format!("{INSTANCES}/{id}/terminate"), None).await;
 }
 
-fn told(events: &[Value]) -> Vec<(String, String)> {
+fn summarize(events: &[Value]) -> Vec<(String, String)> {
     let text = |value: &Value| value.as_str().expect("a text").to_owned();
     events.iter().map(|event| (text(&event["subject"]), text(&event["type"]))).collect()
 }
@@ -180,7 +180,7 @@ async fn every_event_arrives_in_order_although_the_receiver_fails_and_the_server
 
     let seen = |events: &[Value], id: &str| -> Vec<String> {
         let mut seen = Vec::new();
-        for (_, what) in told(events).into_iter().filter(|(subject, _)| subject == id) {
+        for (_, what) in summarize(events).into_iter().filter(|(subject, _)| subject == id) {
             // At least once: a repeat is allowed.
             if !seen.contains(&what) {
                 seen.push(what);
@@ -214,7 +214,7 @@ async fn every_event_arrives_in_order_although_the_receiver_fails_and_the_server
     of_feed.sort_by_key(Value::to_string);
     of_feed.dedup();
     assert_eq!(of_feed.len(), 6, "ids are unique");
-    assert!(all.iter().all(|event| of_feed.contains(&event["id"])), "the feed tells the same events");
+    assert!(all.iter().all(|event| of_feed.contains(&event["id"])), "the feed has the same events");
     second.stop().await.expect("it stops");
 }
 
@@ -230,7 +230,7 @@ async fn rejected_events_become_dead_letters_that_can_be_resent() {
     assert_eq!(events[1][0]["data"]["runtimeStatus"], "Terminated");
 
     let dead = format!("{EVENTS}/dead?subscription=mail");
-    let buried = async {
+    let dead_lettered = async {
         loop {
             let (_, page) = client.get(&dead).await;
             if page["letters"].as_array().is_some_and(|letters| letters.len() == 1) {
@@ -239,7 +239,7 @@ async fn rejected_events_become_dead_letters_that_can_be_resent() {
             tokio::task::yield_now().await;
         }
     };
-    let page = tokio::time::timeout(DEADLINE, buried).await.expect("it is kept in time");
+    let page = tokio::time::timeout(DEADLINE, dead_lettered).await.expect("it is kept in time");
     assert_eq!(page["letters"][0]["why"], "answered 400 Bad Request", "{page}");
     assert_eq!(client.get(&format!("{EVENTS}/dead?subscription=post")).await.1["code"], "OL-2052");
     let resend = json!({"subscription": "mail", "ids": [page["letters"][0]["id"]]});
@@ -274,13 +274,13 @@ async fn a_node_that_does_not_know_a_subscription_keeps_its_events_until_it_is_r
         ("events.post.url", "http://127.0.0.1:1/"),
         ("events.post.secret", SECRET),
     ];
-    let (ignorant, client) = start(&disk, &another).await;
+    let (unsubscribed, client) = start(&disk, &another).await;
     until(&client, |all| all.to_string().contains("post")).await;
     start_and_end(&client, "a").await;
-    ignorant.stop().await.expect("it stops");
-    let (knowing, _) = server(&disk, &url, "cloudevents").await;
-    assert_eq!(told(&receiver.took(3).await)[0].0, "a");
-    knowing.stop().await.expect("it stops");
+    unsubscribed.stop().await.expect("it stops");
+    let (subscribed, _) = server(&disk, &url, "cloudevents").await;
+    assert_eq!(summarize(&receiver.took(3).await)[0].0, "a");
+    subscribed.stop().await.expect("it stops");
     let (last, client) = start(&disk, &[("events.hubs", "orders"), ("events.retired", "mail,post")]).await;
     until(&client, |all| *all == json!([])).await;
     last.stop().await.expect("it stops");

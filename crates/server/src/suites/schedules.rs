@@ -141,7 +141,7 @@ async fn manual_run_does_not_hide_a_scheduled_run() {
     let skipped = async || client.get(&beat).await.1["skipped"].as_u64().expect("a count");
     let before = skipped().await;
     let two_more = async { while skipped().await < before + 2 {} };
-    tokio::time::timeout(DEADLINE, two_more).await.expect("ticks are passed over");
+    tokio::time::timeout(DEADLINE, two_more).await.expect("ticks are skipped");
     assert_eq!(runs(&client, "beat", 2).await.len(), 2);
     server.stop().await.expect("it stops");
 }

@@ -39,13 +39,13 @@ struct Replica<'a> {
 pub(crate) async fn archive(run: &Run, node: usize, partition: PartitionId) -> Result<(), Violation> {
     let leading = || {
         let world = &mut *run.world();
-        let process = world.life(node)?;
-        Some((process, world.resident(process, partition)?.core.leads()?.term))
+        let process = world.process_id(node)?;
+        Some((process, world.hosted_replica(process, partition)?.core.leads()?.term))
     };
     loop {
         let (process, term) = until(leading).await;
         let has_ended = || {
-            let has_died = run.world().life(node) != Some(process);
+            let has_died = run.world().process_id(node) != Some(process);
             has_died || (leading() != Some((process, term)) && run.random.chance(10))
         };
         unless(has_ended, Box::pin(Replica { run, process, partition }.upload())).await;
@@ -103,7 +103,7 @@ impl Replica<'_> {
             let world = &mut *self.run.world();
             let is_running = world.nodes[self.process.node].paused_until <= world.now;
             let replica =
-                world.resident(self.process, self.partition).filter(|it| is_running && !it.settling)?;
+                world.hosted_replica(self.process, self.partition).filter(|it| is_running && !it.settling)?;
             Some(visit(&mut replica.core))
         })
         .await

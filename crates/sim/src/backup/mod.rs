@@ -30,15 +30,15 @@ use crate::scenario::{Options, PEACE, everything_ends};
 use crate::violation::Violation;
 
 /// How long faults are injected into the source and the store.
-const TROUBLE: Micros = 2_500 * MS;
+const FAULT_PHASE: Micros = 2_500 * MS;
 
 /// Returns the verdict, and the world in which it was reached.
 pub(crate) fn play(options: Options) -> (Result<(), Violation>, World) {
     let random = SimEntropy::new(options.seed ^ 0x6261_636b_7570);
     let run = Run::new(source(options, &random), random);
-    let played = back_up_and_restore(&run);
+    let result = back_up_and_restore(&run);
     run.world().marks.add(&run.store.contents().marks);
-    (played, run.world.into_inner())
+    (result, run.world.into_inner())
 }
 
 fn source(Options { seed, keep_trace, .. }: Options, random: &SimEntropy) -> World {
@@ -55,9 +55,9 @@ fn source(Options { seed, keep_trace, .. }: Options, random: &SimEntropy) -> Wor
         witness: nodes > 1 && seed % 8 == 7,
         backup,
     };
-    let mut plan = faults::plan(seed, nodes, partitions, TROUBLE);
+    let mut plan = faults::plan(seed, nodes, partitions, FAULT_PHASE);
     // These may leave a node that refuses to start, which ends a run.
-    plan.retain(|(_, fault)| !matches!(fault, Fault::RotTail { .. } | Fault::RotVote));
+    plan.retain(|(_, fault)| !matches!(fault, Fault::CorruptTail { .. } | Fault::CorruptVote));
     let mut world = World::new(setup, plan, keep_trace);
     world.checkers.references =
         (0..partitions).map(|_| Reference::new(all_rows(Vec::new()), partitions)).collect();
@@ -99,7 +99,7 @@ fn back_up_and_restore(run: &Run) -> Result<(), Violation> {
         run.drive(thaw_source(run), Vec::new())?;
         everything_ends(&mut run.world())?;
     }
-    run.world().look_at_all()?;
+    run.world().check_all_replicas()?;
     let disk = &disks[usize::from(job.node != FOUNDERS[0])];
     disk.restart(Restart::ProcessKilled);
     disk.crash_at_io(u64::MAX);
@@ -107,7 +107,7 @@ fn back_up_and_restore(run: &Run) -> Result<(), Violation> {
 }
 
 async fn restore(run: &Run, catalog: &Catalog<'_>) -> Result<RestoreJob, Violation> {
-    run.pause(3 * TROUBLE / 2).await;
+    run.pause(3 * FAULT_PHASE / 2).await;
     let job = restores::operate(run, catalog).await?;
     until(|| run.is_healed().then_some(())).await;
     readers::backup_catches_up(run).await?;
@@ -138,10 +138,10 @@ async fn thaw_source(run: &Run) -> Result<(), Violation> {
 
 /// Keeps messages flowing between the partitions and takes the store down now and then. Then it ends all faults.
 async fn inject_faults(run: &Run) -> Result<(), Violation> {
-    while run.now() < TROUBLE {
+    while run.now() < FAULT_PHASE {
         run.pause(150 * MS).await;
         for partition in run.partitions().filter(|_| run.random.chance(200)) {
-            run.world().start_aside(partition, "s0 t40 s0");
+            run.world().start_once(partition, "s0 t40 s0");
         }
         if run.random.chance(40) {
             run.store.contents().down_until = run.now() + run.random.below(600 * MS);

@@ -41,7 +41,7 @@ pub(super) fn play(run: &Run, job: &RestoreJob, disk: &SimDisk) -> Result<(), Vi
     everything_ends(world)?;
     let parked: u64 = world.checkers.references.iter().map(|it| it.last().1.meta.orphans).sum();
     RestoreEndsInOneLineage.require(parked == 0, || format!("{parked} messages name another lineage"))?;
-    world.look_at_all()
+    world.check_all_replicas()
 }
 
 /// Checks what a power cut would leave of the staged tables against the receipt and the source.

@@ -22,7 +22,7 @@ use crate::checkers::backup::Violation::ArchiveIsCommitted;
 use crate::checkers::backup::archive_is_committed;
 use crate::cluster::World;
 use crate::cluster::node::EPOCH_SECONDS;
-use crate::cluster::queue::{Asker, MS, Micros, SimEvent};
+use crate::cluster::queue::{MS, Micros, Requester, SimEvent};
 use crate::violation::Violation;
 
 const STEP: Micros = MS;
@@ -170,12 +170,12 @@ impl Run {
         &self,
         partition: PartitionId,
         delay: Micros,
-        event: impl FnOnce(usize, Asker) -> SimEvent,
+        event: impl FnOnce(usize, Requester) -> SimEvent,
     ) -> Option<Settled> {
         let (call, at) = (self.next_number(), self.now() + delay);
         let leaders = self.world().leaders(partition);
         let (_, to) = *if self.random.chance(300) { leaders.first() } else { leaders.last() }?;
-        self.world().queue.push(at, event(to, Asker::Task(call)));
+        self.world().queue.push(at, event(to, Requester::Task(call)));
         self.within(CALL_TIMEOUT, until(|| self.world().responses.remove(&call))).await
     }
 
@@ -188,7 +188,10 @@ impl Run {
             matches!(operation, Operation::Progress(_)) && !self.is_healed() && self.random.chance(15);
         let delay = self.random.below(if is_late { 3 * CALL_TIMEOUT } else { STEP });
         let request = Box::new(Request::Partition(operation.into()));
-        match self.call(partition, delay, |to, asker| SimEvent::Ask { to, partition, request, asker }).await {
+        match self
+            .call(partition, delay, |to, caller| SimEvent::Ask { to, partition, request, requester: caller })
+            .await
+        {
             Some(Settled::Reply(Ok(Outcome::Partition(reply)))) => Ok(reply),
             _ => Err(Unavailable::Unknown),
         }
@@ -201,7 +204,7 @@ impl Run {
     ) -> Result<Q::Output, Unavailable> {
         let (question, committed) =
             (Box::new(query.into()), self.world().checkers.committed.highest(partition));
-        let event = |to, asker| SimEvent::Question { to, partition, question, committed, asker };
+        let event = |to, requester| SimEvent::Query { to, partition, query: question, committed, requester };
         match self.call(partition, self.random.below(STEP), event).await {
             Some(Settled::Answer(Ok(result))) => Q::output(Ok(result)),
             _ => Err(Unavailable::Unknown),

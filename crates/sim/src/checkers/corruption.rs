@@ -64,8 +64,8 @@ pub fn on_opened(
         logs().all(|(group, log)| had.groups.get(group) == Some(&whole(log)))
             && (!is_complete || had.groups.keys().all(is_named))
     };
-    let is_told = !is_complete || logs().all(|(_, log)| log.tail == Tail::Cut);
-    let least = if is_told { durable.saturating_sub(flips) } else { durable };
+    let is_reported = !is_complete || logs().all(|(_, log)| log.tail == Tail::Cut);
+    let least = if is_reported { durable.saturating_sub(flips) } else { durable };
     let kept = written.iter().rposition(is_found).map(|last| last + 1);
     kept.filter(|kept| *kept >= least).ok_or_else(|| Violation {
         invariant: "RotChangesNoLog",

@@ -49,8 +49,8 @@ impl Deliveries {
     }
 
     /// Checks that every published event was received.
-    pub fn check_all(&self, partition: PartitionId, told: &[LifecycleEvent]) -> Result<(), Violation> {
-        for event in told {
+    pub fn check_all(&self, partition: PartitionId, reported: &[LifecycleEvent]) -> Result<(), Violation> {
+        for event in reported {
             let received = self.received.get(&(partition, event.number));
             require(received == Some(event), "EverythingIsTold", || {
                 format!("{partition:?}: event {event:?} did not arrive, but {received:?}")

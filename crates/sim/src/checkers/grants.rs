@@ -17,7 +17,7 @@ pub struct Grants {
     /// Partitions whose placement changed for an unresponsive node during a replica move.
     turned: BTreeSet<PartitionId>,
     /// Partitions from which a corrupt replica was evicted.
-    given_up: BTreeSet<PartitionId>,
+    evicted: BTreeSet<PartitionId>,
     /// The lowest replica count ever requested.
     fewest_wanted: Option<u64>,
     /// The most nodes that any move requested, per partition.
@@ -62,8 +62,8 @@ impl Grants {
     }
 
     /// Records that a corrupt replica is evicted before its replacement joins.
-    pub fn on_given_up(&mut self, partition: PartitionId) {
-        self.given_up.insert(partition);
+    pub fn on_evicted(&mut self, partition: PartitionId) {
+        self.evicted.insert(partition);
     }
 
     /// Checks the membership that a leader reports. If nodes are `lost`, a move to one may have
@@ -76,7 +76,7 @@ impl Grants {
     ) -> Result<(), Violation> {
         let awaits_witness = members.learners.iter().any(|learner| learner.is_witness());
         let spared = lost.max((awaits_witness || self.turned.contains(&partition)).into())
-            + usize::from(self.given_up.contains(&partition));
+            + usize::from(self.evicted.contains(&partition));
         let voters = members.voters.len() as u64;
         let (most, newest) = self.most_voters.entry(partition).or_insert((voters, index));
         if index < *newest {

@@ -23,7 +23,7 @@ struct Past {
 
 /// A turn dispatched to a worker.
 #[derive(Debug)]
-pub struct Given<'a> {
+pub struct DispatchedTurn<'a> {
     /// The instance's id.
     pub instance: &'a str,
     /// The execution's id.
@@ -50,7 +50,7 @@ pub struct Histories {
 
 impl Histories {
     /// Checks a dispatched turn.
-    pub fn on_turn(&mut self, given: &Given<'_>) -> Result<(), Violation> {
+    pub fn on_turn(&mut self, given: &DispatchedTurn<'_>) -> Result<(), Violation> {
         self.once(given)?;
         given.events.iter().try_for_each(|event| not_early(given, event))?;
         self.appended(given)
@@ -61,7 +61,7 @@ impl Histories {
         *self.unnamed.entry(payload.to_owned()).or_default() += times;
     }
 
-    fn once(&self, given: &Given<'_>) -> Result<(), Violation> {
+    fn once(&self, given: &DispatchedTurn<'_>) -> Result<(), Violation> {
         let mut seen: BTreeMap<String, u64> = BTreeMap::new();
         for identity in given.events.iter().filter_map(identity) {
             let sent = identity.strip_prefix("event ").and_then(|payload| self.unnamed.get(payload));
@@ -75,7 +75,7 @@ impl Histories {
         Ok(())
     }
 
-    fn appended(&mut self, given: &Given<'_>) -> Result<(), Violation> {
+    fn appended(&mut self, given: &DispatchedTurn<'_>) -> Result<(), Violation> {
         if let Some(before) = self.pasts.get(given.execution)
             && before.term == given.term
         {
@@ -117,7 +117,7 @@ fn identity(event: &HistoryEvent) -> Option<String> {
     })
 }
 
-fn not_early(given: &Given<'_>, event: &HistoryEvent) -> Result<(), Violation> {
+fn not_early(given: &DispatchedTurn<'_>, event: &HistoryEvent) -> Result<(), Violation> {
     let Some(EventKind::TimerFired(fired)) = &event.kind else { return Ok(()) };
     let due = fired.fire_at.map_or(Timestamp::ZERO, Timestamp::from);
     let at = event.timestamp.map_or(Timestamp::ZERO, Timestamp::from);

@@ -43,8 +43,9 @@ impl Members {
         require(first == members, "MembersAreOfTheLog", || {
             format!("replica {replica} of {partition:?} has {members:?} as of {index}, others {first:?}")
         })?;
-        let is_said = self.settled.get(&(partition, replica)).is_some_and(|(said, _)| said == members);
-        if !is_said && group.settled_members() == members {
+        let is_recorded =
+            self.settled.get(&(partition, replica)).is_some_and(|(recorded, _)| recorded == members);
+        if !is_recorded && group.settled_members() == members {
             let mut before = self.seen.range((partition, 0)..(partition, index)).rev();
             let others = before.find(|(_, others)| *others != members).map(|((_, index), _)| *index);
             self.settled.insert((partition, replica), (members.clone(), others.map_or(0, |index| index + 1)));
@@ -62,7 +63,7 @@ impl Members {
     }
 
     /// A replica has wiped its data.
-    pub fn on_blank(&mut self, partition: PartitionId, replica: u64) {
+    pub fn on_wiped(&mut self, partition: PartitionId, replica: u64) {
         self.settled.remove(&(partition, replica));
     }
 

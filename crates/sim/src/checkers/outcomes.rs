@@ -16,7 +16,7 @@ use crate::violation::{Violation, require};
 
 /// An operation requested on an instance, acknowledged or not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Asked {
+enum RequestedOp {
     Termination,
     Purge,
     Restart,
@@ -26,9 +26,9 @@ enum Asked {
 
 /// What is known of one instance.
 #[derive(Debug, Default)]
-struct Known {
+struct InstanceFacts {
     started: bool,
-    asked: BTreeSet<Asked>,
+    asked: BTreeSet<RequestedOp>,
     updated: Timestamp,
     ended: Option<(StatusName, Option<String>)>,
 }
@@ -36,14 +36,14 @@ struct Known {
 /// What clients have requested and observed of each instance.
 #[derive(Debug, Default)]
 pub struct Outcomes {
-    instances: BTreeMap<String, Known>,
+    instances: BTreeMap<String, InstanceFacts>,
 }
 
 impl Outcomes {
     /// The hub went back to an earlier state: only what clients have requested still counts.
     pub fn on_restored(&mut self) {
         for known in self.instances.values_mut() {
-            *known = Known { asked: std::mem::take(&mut known.asked), ..Known::default() };
+            *known = InstanceFacts { asked: std::mem::take(&mut known.asked), ..InstanceFacts::default() };
         }
     }
 
@@ -64,27 +64,27 @@ impl Outcomes {
 
     /// Records a termination request, after which the instance may be terminated.
     pub fn on_termination(&mut self, instance: &str) {
-        self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Termination);
+        self.instances.entry(instance.to_owned()).or_default().asked.insert(RequestedOp::Termination);
     }
 
     /// Records a purge request, after which the instance may be absent.
     pub fn on_purge(&mut self, instance: &str) {
-        self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Purge);
+        self.instances.entry(instance.to_owned()).or_default().asked.insert(RequestedOp::Purge);
     }
 
     /// Records a restart request, after which the instance may be running again.
     pub fn on_restart(&mut self, instance: &str) {
-        self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Restart);
+        self.instances.entry(instance.to_owned()).or_default().asked.insert(RequestedOp::Restart);
     }
 
     /// Records that the instance's program fails until it is fixed.
     pub fn on_frail(&mut self, instance: &str) {
-        self.instances.entry(instance.to_owned()).or_default().asked.insert(Asked::Frail);
+        self.instances.entry(instance.to_owned()).or_default().asked.insert(RequestedOp::Frail);
     }
 
     /// Records that the instance was fixed and rewound, after which it must not fail.
-    pub fn on_mended(&mut self, instance: &str) {
-        self.instances.entry(instance.to_owned()).or_default().asked.remove(&Asked::Frail);
+    pub fn on_fixed(&mut self, instance: &str) {
+        self.instances.entry(instance.to_owned()).or_default().asked.remove(&RequestedOp::Frail);
     }
 
     /// Checks a committed read of the instance, which may find nothing, against its program's `expected` output.
@@ -97,7 +97,7 @@ impl Outcomes {
     ) -> Result<bool, Violation> {
         let known = self.instances.entry(instance.to_owned()).or_default();
         let Some(view) = view else {
-            let purged = known.asked.contains(&Asked::Purge);
+            let purged = known.asked.contains(&RequestedOp::Purge);
             let may_be_missing = !known.started || purged;
             require(may_be_missing, "NothingAcknowledgedLost", || format!("{instance} is gone"))?;
             return Ok(purged);
@@ -108,7 +108,7 @@ impl Outcomes {
             format!("{instance} is shown as of {:?}, before as of {before:?}", view.updated)
         })?;
         let ended = (view.status, view.output.clone());
-        if let Some(before) = known.ended.as_ref().filter(|_| !known.asked.contains(&Asked::Restart)) {
+        if let Some(before) = known.ended.as_ref().filter(|_| !known.asked.contains(&RequestedOp::Restart)) {
             require(*before == ended, "OneTerminalState", || {
                 format!("{instance} had ended as {before:?} and is now {ended:?}")
             })?;
@@ -121,11 +121,11 @@ impl Outcomes {
                 })?;
             }
             StatusName::Terminated => {
-                let may = known.asked.contains(&Asked::Termination);
+                let may = known.asked.contains(&RequestedOp::Termination);
                 require(may, "NothingAcknowledgedLost", || format!("{instance} was terminated by nobody"))?;
             }
             // Not final: it will be rewound.
-            StatusName::Failed if known.asked.contains(&Asked::Frail) => return Ok(true),
+            StatusName::Failed if known.asked.contains(&RequestedOp::Frail) => return Ok(true),
             StatusName::Failed => {
                 let detail = format!("{instance} failed: {:?}", view.failure);
                 return Err(Violation { invariant: "NothingAcknowledgedLost", detail });

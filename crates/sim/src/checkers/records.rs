@@ -39,7 +39,7 @@ impl Records {
     }
 
     /// Records that a snapshot at `index` is sent to a member.
-    pub fn on_carried(&mut self, partition: PartitionId, leader: &Group, to: ReplicaId, index: u64) {
+    pub fn on_snapshot_sent(&mut self, partition: PartitionId, leader: &Group, to: ReplicaId, index: u64) {
         self.carried.insert((partition, to), (leader.term(), index));
     }
 

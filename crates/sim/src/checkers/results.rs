@@ -26,9 +26,9 @@ impl Results {
     }
 
     /// Checks an acknowledged result that was dispatched in epoch `handed` and accepted in `taken`.
-    pub fn on_owner(&self, whose: &str, handed: Epoch, taken: Option<Epoch>) -> Result<(), Violation> {
+    pub fn on_owner(&self, owner: &str, handed: Epoch, taken: Option<Epoch>) -> Result<(), Violation> {
         require(taken == Some(handed), "OneOwner", || {
-            format!("work of {whose} of epoch {handed} counted in {taken:?}")
+            format!("work of {owner} of epoch {handed} counted in {taken:?}")
         })
     }
 

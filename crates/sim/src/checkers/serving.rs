@@ -10,20 +10,20 @@ use crate::control::node_lease::LEASE;
 use crate::violation::{Violation, require};
 
 /// A set of seed nodes, and when it stops counting. Grants of replaced seed nodes stay valid for a while.
-type Known = (BTreeSet<NodeId>, Option<Micros>);
+type KnownSeedSet = (BTreeSet<NodeId>, Option<Micros>);
 
 /// The grants of seed nodes, and the sets of seed nodes that each process has known.
 #[derive(Debug, Default)]
 pub struct Serving {
     /// When each seed node's grant to each process expires.
     granted: BTreeMap<(ProcessId, NodeId), Micros>,
-    seeds: BTreeMap<ProcessId, Vec<Known>>,
+    seeds: BTreeMap<ProcessId, Vec<KnownSeedSet>>,
 }
 
 impl Serving {
     /// A process learns the set of seed nodes.
-    pub fn on_known(&mut self, life: ProcessId, seeds: &BTreeSet<NodeId>, now: Micros) {
-        let known = self.seeds.entry(life).or_default();
+    pub fn on_known(&mut self, process_id: ProcessId, seeds: &BTreeSet<NodeId>, now: Micros) {
+        let known = self.seeds.entry(process_id).or_default();
         if known.last().is_some_and(|(last, _)| last == seeds) {
             return;
         }
@@ -34,19 +34,21 @@ impl Serving {
     }
 
     /// Records a seed node's grant to a process.
-    pub fn on_granted(&mut self, life: ProcessId, seed: NodeId, until: Micros) {
-        self.granted.insert((life, seed), until);
+    pub fn on_granted(&mut self, process_id: ProcessId, seed: NodeId, until: Micros) {
+        self.granted.insert((process_id, seed), until);
     }
 
     /// Checks an externally visible effect of a process.
-    pub fn on_served(&self, life: ProcessId, what: &str, now: Micros) -> Result<(), Violation> {
-        let lets = |seed: &&NodeId| self.granted.get(&(life, **seed)).is_some_and(|until| *until > now);
-        let is_majority = |(seeds, until): &Known| {
-            until.is_none_or(|until| until > now) && seeds.iter().filter(lets).count() > seeds.len() / 2
+    pub fn on_served(&self, process_id: ProcessId, what: &str, now: Micros) -> Result<(), Violation> {
+        let has_granted =
+            |seed: &&NodeId| self.granted.get(&(process_id, **seed)).is_some_and(|until| *until > now);
+        let is_majority = |(seeds, until): &KnownSeedSet| {
+            until.is_none_or(|until| until > now)
+                && seeds.iter().filter(has_granted).count() > seeds.len() / 2
         };
-        let known = self.seeds.get(&life);
+        let known = self.seeds.get(&process_id);
         require(known.into_iter().flatten().any(is_majority), "ServesWhileGranted", || {
-            format!("{what} leaves node {} at {now}; of its seeds {known:?} too few let it", life.node)
+            format!("{what} leaves node {} at {now}; of its seeds {known:?} too few let it", process_id.node)
         })
     }
 }

@@ -19,7 +19,7 @@ type Party = (String, String);
 /// The observed lease records, by version.
 #[derive(Debug, Default)]
 pub struct Steps {
-    told: BTreeMap<u64, Record<Party>>,
+    announced: BTreeMap<u64, Record<Party>>,
     parties: Vec<Party>,
 }
 
@@ -32,17 +32,17 @@ impl Steps {
                 self.parties.push(held.owner.clone());
             }
         }
-        let before = self.told.range(..=lease.version).next_back();
-        let after = self.told.range(lease.version + 1..).next();
-        let (before, after) = (before.map(|told| (told, (&lease.version, &record))), after);
-        let after = after.map(|told| ((&lease.version, &record), told));
+        let before = self.announced.range(..=lease.version).next_back();
+        let after = self.announced.range(lease.version + 1..).next();
+        let (before, after) = (before.map(|neighbour| (neighbour, (&lease.version, &record))), after);
+        let after = after.map(|neighbour| ((&lease.version, &record), neighbour));
         let near = before.into_iter().chain(after).filter(|((from, _), (to, _))| **to - **from <= UNSEEN_MAX);
         for ((version, from), (next, to)) in near {
             require(from.can_become(to, next - version, &self.parties), "LeaseFollowsItsModel", || {
                 format!("version {version} is {from:?}, and {next} is {to:?}")
             })?;
         }
-        self.told.insert(lease.version, record);
+        self.announced.insert(lease.version, record);
         Ok(())
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn has_slow_checkpoints(seed: u64) -> bool {
 pub(crate) fn fixed_end(seed: u64, core: &Partition, event: &Event) -> Option<u64> {
     let is_fence = |request: &Request| matches!(request, Request::Partition(Command::RaiseEpoch(_)));
     let bytes_max = match event {
-        Event::Asked { request, .. } if core.leads().is_some() && !is_fence(request) => AHEAD_BYTES_MAX,
+        Event::Command { request, .. } if core.leads().is_some() && !is_fence(request) => AHEAD_BYTES_MAX,
         Event::Received { .. } if core.group().role() == Role::Follower => 2 * AHEAD_BYTES_MAX,
         _ => return None,
     };

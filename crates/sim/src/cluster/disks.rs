@@ -24,27 +24,27 @@ const STALL_AFTER: u64 = 80 * MS;
 impl World {
     pub(super) fn write(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         outputs: Vec<LogOutput>,
         flush: bool,
     ) {
         let soon = self.soon(10, 100);
-        let Some(process) = self.process(life) else { return };
-        let Some(resident) = process.residents.get_mut(&partition) else { return };
-        process.jobs.extend(resident.write(partition, outputs, flush));
-        process.vouched &= process.jobs.is_empty();
+        let Some(process) = self.process(process_id) else { return };
+        let Some(hosted) = process.replicas.get_mut(&partition) else { return };
+        process.jobs.extend(hosted.write(partition, outputs, flush));
+        process.marked_durable &= process.jobs.is_empty();
         if process.writer == LogWriter::Idle && !process.jobs.is_empty() {
             process.writer = LogWriter::Busy;
-            self.queue.push(soon, SimEvent::LogWrite(life));
+            self.queue.push(soon, SimEvent::LogWrite(process_id));
         }
     }
 
-    pub(super) fn log_write(&mut self, life: ProcessId) -> Result<(), Violation> {
-        self.fail_log_if_due(life);
-        let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
+    pub(super) fn log_write(&mut self, process_id: ProcessId) -> Result<(), Violation> {
+        self.fail_log_if_due(process_id);
+        let Some(machine) = self.nodes.get_mut(process_id.node) else { return Ok(()) };
         let delayed_before = machine.disk.counters().sync_delay;
-        let Some(process) = machine.process(life) else { return Ok(()) };
+        let Some(process) = machine.process(process_id) else { return Ok(()) };
         let recycled = process.log.usage().recycled;
         let jobs = std::mem::take(&mut process.jobs);
         let outcome = commit(process, &jobs);
@@ -53,15 +53,15 @@ impl World {
         self.marks.reach_times("segment recycled", recycled);
         let took = u64::try_from(slow.as_micros()).unwrap_or(0);
         match outcome {
-            Ok(()) => self.log_written(life, &jobs, took),
-            Err(storage::Error::Full { .. }) => self.log_full(life, jobs)?,
-            Err(error) => self.log_failed(life, &jobs, &error),
+            Ok(()) => self.log_written(process_id, &jobs, took),
+            Err(storage::Error::Full { .. }) => self.log_full(process_id, jobs)?,
+            Err(error) => self.log_failed(process_id, &jobs, &error),
         }
-        self.look_at_disk(life.node);
+        self.check_disk(process_id.node);
         Ok(())
     }
 
-    fn log_written(&mut self, life: ProcessId, jobs: &[Job], took: u64) {
+    fn log_written(&mut self, process_id: ProcessId, jobs: &[Job], took: u64) {
         let owners: Vec<_> = jobs.iter().map(|job| (job.partition, job.number)).collect();
         let mut has_voted = false;
         for job in jobs {
@@ -69,110 +69,115 @@ impl World {
             self.checkers.members.on_durable(job.partition, job.replica, &job.records);
         }
         let at = self.soon(80, 400) + took;
-        let was_full = self.process(life).is_some_and(|process| process.writer == LogWriter::Full);
+        let was_full = self.process(process_id).is_some_and(|process| process.writer == LogWriter::Full);
         if was_full {
             self.marks.reach("disk full and room again");
-            self.tell(life, jobs, || Event::DiskFull(false));
+            self.notify_replicas(process_id, jobs, || Event::DiskFull(false));
         }
-        if let Some(process) = self.process(life) {
+        if let Some(process) = self.process(process_id) {
             process.writer = LogWriter::Busy;
             process.refused.clear();
         }
-        self.trace.line(format_args!("{} node {} wrote {} of the log", self.now, life.node, jobs.len()));
-        self.queue.push(at, SimEvent::LogDone(life, owners));
+        self.trace.line(format_args!(
+            "{} node {} wrote {} of the log",
+            self.now,
+            process_id.node,
+            jobs.len()
+        ));
+        self.queue.push(at, SimEvent::LogDone(process_id, owners));
         if took > STALL_AFTER {
-            self.queue.push(self.now + STALL_AFTER, SimEvent::Stalled(life, true));
-            self.queue.push(at + super::TICK, SimEvent::Stalled(life, false));
+            self.queue.push(self.now + STALL_AFTER, SimEvent::Stalled(process_id, true));
+            self.queue.push(at + super::TICK, SimEvent::Stalled(process_id, false));
         }
         if has_voted {
-            self.voted(life.node);
+            self.voted(process_id.node);
         }
     }
 
-    pub(super) fn stalled(&mut self, life: ProcessId, is_stalled: bool) -> Result<(), Violation> {
-        self.partitions_on(life)
+    pub(super) fn stalled(&mut self, process_id: ProcessId, is_stalled: bool) -> Result<(), Violation> {
+        self.partitions_on(process_id)
             .into_iter()
-            .try_for_each(|it| self.feed(life, it, Event::Stalled(is_stalled)))
+            .try_for_each(|it| self.feed(process_id, it, Event::Stalled(is_stalled)))
     }
 
-    fn log_full(&mut self, life: ProcessId, jobs: Vec<Job>) -> Result<(), Violation> {
+    fn log_full(&mut self, process_id: ProcessId, jobs: Vec<Job>) -> Result<(), Violation> {
         self.marks.reach("disk full refused a record");
         // Partitions notified earlier. Several jobs of one partition may be rejected at once.
-        let told = self.process(life).map(|process| process.refused.clone()).unwrap_or_default();
+        let refused = self.process(process_id).map(|process| process.refused.clone()).unwrap_or_default();
         for job in &jobs {
-            let Some(process) = self.process(life) else { continue };
+            let Some(process) = self.process(process_id) else { continue };
             process.refused.insert(job.partition);
-            let knows = told.contains(&job.partition);
-            let Some(resident) = process.residents.get(&job.partition) else { continue };
-            let leads = resident.core.leads().is_some() && !resident.core.group().is_lone_voter();
+            let knows = refused.contains(&job.partition);
+            let Some(hosted) = process.replicas.get(&job.partition) else { continue };
+            let leads = hosted.core.leads().is_some() && !hosted.core.group().is_lone_voter();
             require(!(knows && leads), "FullDisksLeadNothing", || {
-                format!("{:?} is led by node {}, whose disk is full", job.partition, life.node)
+                format!("{:?} is led by node {}, whose disk is full", job.partition, process_id.node)
             })?;
         }
-        self.tell(life, &jobs, || Event::DiskFull(true));
-        let Some(process) = self.process(life) else { return Ok(()) };
+        self.notify_replicas(process_id, &jobs, || Event::DiskFull(true));
+        let Some(process) = self.process(process_id) else { return Ok(()) };
         process.writer = LogWriter::Full;
         process.jobs.splice(0..0, jobs);
-        self.queue.push(self.now + 20 * MS, SimEvent::LogWrite(life));
+        self.queue.push(self.now + 20 * MS, SimEvent::LogWrite(process_id));
         Ok(())
     }
 
-    fn log_failed(&mut self, life: ProcessId, jobs: &[Job], error: &storage::Error) {
+    fn log_failed(&mut self, process_id: ProcessId, jobs: &[Job], error: &storage::Error) {
         let why = error.to_string();
-        self.trace.line(format_args!("{} node {} log failed: {why}", self.now, life.node));
-        self.tell(life, jobs, || Event::Failed { why: why.clone() });
-        if let Some(process) = self.process(life) {
+        self.trace.line(format_args!("{} node {} log failed: {why}", self.now, process_id.node));
+        self.notify_replicas(process_id, jobs, || Event::Failed { why: why.clone() });
+        if let Some(process) = self.process(process_id) {
             process.writer = LogWriter::Idle;
         }
     }
 
-    fn tell(&mut self, life: ProcessId, jobs: &[Job], event: impl Fn() -> Event) {
+    fn notify_replicas(&mut self, process_id: ProcessId, jobs: &[Job], event: impl Fn() -> Event) {
         for job in jobs {
             let at = self.soon(1, 20);
-            self.queue.push(at, SimEvent::Feed(life, job.partition, Box::new(event())));
+            self.queue.push(at, SimEvent::Feed(process_id, job.partition, Box::new(event())));
         }
     }
 
     pub(super) fn log_done(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         owners: Vec<(PartitionId, u64)>,
     ) -> Result<(), Violation> {
         let (soon, idle) = (self.soon(10, 50), self.now + IDLE);
-        let Some(process) = self.process(life) else { return Ok(()) };
+        let Some(process) = self.process(process_id) else { return Ok(()) };
         if process.jobs.is_empty() {
             process.writer = LogWriter::Idle;
             let appends = process.log.usage().appends;
-            self.queue.push(idle, SimEvent::LogIdle(life, appends));
+            self.queue.push(idle, SimEvent::LogIdle(process_id, appends));
         } else {
-            self.queue.push(soon, SimEvent::LogWrite(life));
+            self.queue.push(soon, SimEvent::LogWrite(process_id));
         }
         for (partition, number) in owners {
-            self.feed(life, partition, Event::Persisted { number })?;
+            self.feed(process_id, partition, Event::Persisted { number })?;
         }
         Ok(())
     }
 
-    pub(super) fn log_idle(&mut self, life: ProcessId, appends: u64) -> Result<(), Violation> {
-        let Some(process) = self.process(life) else { return Ok(()) };
+    pub(super) fn log_idle(&mut self, process_id: ProcessId, appends: u64) -> Result<(), Violation> {
+        let Some(process) = self.process(process_id) else { return Ok(()) };
         if process.writer != LogWriter::Idle || process.log.usage().appends != appends {
             return Ok(());
         }
         // Losing the marker is harmless, because it only covers data that is already durable.
         let frames = process.log.usage().frames;
         let _noted = process.log.note_durable();
-        process.vouched = process.log.usage().frames > frames;
-        self.look_at_disk(life.node);
+        process.marked_durable = process.log.usage().frames > frames;
+        self.check_disk(process_id.node);
         Ok(())
     }
 
     pub(super) fn store(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         (tables, store): (Arc<Tables>, StoreOutput),
     ) -> Result<(), Violation> {
-        if self.process(life).is_none() {
+        if self.process(process_id).is_none() {
             return Ok(());
         }
         let StoreOutput { batch, upto } = store;
@@ -192,11 +197,12 @@ impl World {
             if upto.is_multiple_of(4) {
                 self.marks.reach("a table file rested");
             }
-            self.trace.line(format_args!("{} node {} stored {partition:?} to {upto}", self.now, life.node));
+            self.trace
+                .line(format_args!("{} node {} stored {partition:?} to {upto}", self.now, process_id.node));
         }
         let at = self.soon(10, MS);
-        self.queue.push(at, SimEvent::Feed(life, partition, Box::new(event)));
-        self.look_at_disk(life.node);
+        self.queue.push(at, SimEvent::Feed(process_id, partition, Box::new(event)));
+        self.check_disk(process_id.node);
         Ok(())
     }
 }
@@ -207,8 +213,8 @@ fn commit(process: &mut Process, jobs: &[Job]) -> Result<(), storage::Error> {
     process.log.append(&records)?;
     process.log.sync()?;
     process.written = jobs.len();
-    if jobs.iter().any(|job| job.proof == SyncLevel::Vouched) {
-        process.log.vouch()?;
+    if jobs.iter().any(|job| job.proof == SyncLevel::MarkedDurable) {
+        process.log.mark_durable()?;
     }
     process.written = 0;
     Ok(())

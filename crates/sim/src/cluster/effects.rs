@@ -10,75 +10,79 @@ use partition::messages::{Event, Perform, Request};
 
 use super::World;
 use super::process::CATALOG;
-use super::queue::{Asker, HandOut, MS, ProcessId, SimEvent};
+use super::queue::{DeliveryAttempt, MS, ProcessId, Requester, SimEvent};
 use crate::violation::Violation;
 
 /// The timeout for a worker's result.
-const PATIENCE: u64 = 400 * MS;
+const TIMEOUT: u64 = 400 * MS;
 
 impl World {
     pub(super) fn perform(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         perform: Perform,
     ) -> Result<(), Violation> {
         if let Perform::Provide { .. } | Perform::Deliver { .. } | Perform::Acknowledge { .. } = &perform {
-            self.serves(life, partition, "a message")?;
+            self.serves(process_id, partition, "a message")?;
         }
         match perform {
-            Perform::OfferTurn { instance, .. } => self.offer(life, partition, Work::Turn { instance }),
+            Perform::OfferTurn { instance, .. } => self.offer(process_id, partition, Work::Turn { instance }),
             Perform::OfferActivity { activity, .. } => {
-                self.offer(life, partition, Work::Activity { key: activity });
+                self.offer(process_id, partition, Work::Activity { key: activity });
             }
-            Perform::OfferBatch(entity) => self.offer(life, partition, Work::Batch { entity }),
+            Perform::OfferBatch(entity) => self.offer(process_id, partition, Work::Batch { entity }),
             Perform::BatchEnded(entity, ended) => {
-                self.ended(life, partition, &Work::Batch { entity }, ended);
+                self.ended(process_id, partition, &Work::Batch { entity }, ended);
             }
             Perform::TurnEnded(instance, ended) => {
-                self.ended(life, partition, &Work::Turn { instance }, ended);
+                self.ended(process_id, partition, &Work::Turn { instance }, ended);
             }
-            Perform::ActivityEnded(key, ended) => self.ended(life, partition, &Work::Activity { key }, ended),
+            Perform::ActivityEnded(key, ended) => {
+                self.ended(process_id, partition, &Work::Activity { key }, ended)
+            }
             Perform::Provide { to, part } => {
                 self.marks.reach("payload for another partition");
-                self.tell_peer(to, part.into());
+                self.send_to_peer(to, part.into());
             }
-            Perform::Deliver { to, messages } => self.tell_peer(to, Command::ReceiveMessages(messages)),
+            Perform::Deliver { to, messages } => self.send_to_peer(to, Command::ReceiveMessages(messages)),
             Perform::Acknowledge { to, upto } => {
                 let (from_lineage, from_index) = self
-                    .resident(life, partition)
+                    .hosted_replica(process_id, partition)
                     .map_or((0, 0), |it| (it.core.lineage().0, it.core.dependency_index()));
                 let acknowledged = AcknowledgeMessages { from: partition.0, from_lineage, upto, from_index };
-                self.tell_peer(to, Command::AcknowledgeMessages(acknowledged));
+                self.send_to_peer(to, Command::AcknowledgeMessages(acknowledged));
             }
             Perform::LeadingEnded => {
                 self.marks.reach("leader deposed with a dirty working set");
-                if let Some(resident) = self.resident(life, partition) {
-                    resident.out.clear();
-                    resident.webhook_sender = None;
+                if let Some(hosted) = self.hosted_replica(process_id, partition) {
+                    hosted.out.clear();
+                    hosted.webhook_sender = None;
                     // Pending replies are still checked, but must not reach the next leadership's
                     // webhook sender.
-                    let its =
-                        resident.askers.values_mut().filter(|it| matches!(it.asker, Asker::WebhookSender));
-                    its.for_each(|asked| asked.asker = Asker::Peer);
-                    resident.ticker = None;
+                    let its = hosted
+                        .requesters
+                        .values_mut()
+                        .filter(|it| matches!(it.requester, Requester::WebhookSender));
+                    its.for_each(|pending| pending.requester = Requester::Peer);
+                    hosted.ticker = None;
                 }
-                self.notice(life.node, Some(partition));
+                self.notice(process_id.node, Some(partition));
             }
             Perform::Leading(_) if partition == CATALOG => {}
             Perform::Leading(_) => {
-                self.queue.push(self.now, SimEvent::TellWanted(life, partition));
+                self.queue.push(self.now, SimEvent::SendDesiredMembers(process_id, partition));
                 // A thaw starts a new leadership.
-                if self.resident(life, partition).is_some_and(|it| it.core.is_frozen()) {
+                if self.hosted_replica(process_id, partition).is_some_and(|it| it.core.is_frozen()) {
                     self.marks.reach("leader elected while frozen");
                 } else if !self.setup.is_recovery() {
-                    self.start_sender(life, partition);
-                    self.begin_ticker(life, partition);
+                    self.start_sender(process_id, partition);
+                    self.begin_ticker(process_id, partition);
                 }
             }
-            Perform::OwnedBy(owner) => return self.owned_by(life, partition, &owner),
-            Perform::ScheduleMoved(..) => self.schedule_moved(life, partition),
-            Perform::FeedGrew(by) => self.feed_grew(life, partition, by),
+            Perform::OwnedBy(owner) => return self.owned_by(process_id, partition, &owner),
+            Perform::ScheduleMoved(..) => self.schedule_moved(process_id, partition),
+            Perform::FeedGrew(by) => self.feed_grew(process_id, partition, by),
             Perform::InstanceChanged(..)
             | Perform::TerminationForced(_)
             | Perform::StartDropped(_)
@@ -90,7 +94,7 @@ impl World {
     /// Checks the node lease when a partition has an externally visible effect.
     pub(super) fn serves(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         what: &str,
     ) -> Result<(), Violation> {
@@ -100,28 +104,29 @@ impl World {
         if self.now < self.catalog_mute_until && self.leader(CATALOG).is_none() {
             self.marks.reach("work goes on without the catalog");
         }
-        self.checkers.serving.on_served(life, what, self.now)
+        self.checkers.serving.on_served(process_id, what, self.now)
     }
 
-    fn offer(&mut self, life: ProcessId, partition: PartitionId, work: Work) {
+    fn offer(&mut self, process_id: ProcessId, partition: PartitionId, work: Work) {
         let at = self.soon(20, MS);
-        let Some(resident) = self.resident(life, partition) else { return };
-        if resident.out.contains_key(&work) {
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return };
+        if hosted.out.contains_key(&work) {
             return;
         }
-        resident.out.insert(work.clone(), 1);
-        self.queue.push(at, SimEvent::HandOut(HandOut { life, partition, work, generation: 1 }));
+        hosted.out.insert(work.clone(), 1);
+        self.queue
+            .push(at, SimEvent::DeliverWork(DeliveryAttempt { process_id, partition, work, generation: 1 }));
     }
 
-    fn ended(&mut self, life: ProcessId, partition: PartitionId, work: &Work, ended: Ended) {
-        let Some(resident) = self.resident(life, partition) else { return };
+    fn ended(&mut self, process_id: ProcessId, partition: PartitionId, work: &Work, ended: Ended) {
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return };
         match ended {
-            Ended::Accepted => drop(resident.out.remove(work)),
+            Ended::Accepted => drop(hosted.out.remove(work)),
             Ended::Refused => self.marks.reach("completion refused as stale"),
         }
     }
 
-    pub(crate) fn tell_peer(&mut self, to: PartitionId, command: Command) {
+    pub(crate) fn send_to_peer(&mut self, to: PartitionId, command: Command) {
         let node = self.leader(to).unwrap_or(0);
         if self.random.chance(if self.healed { 0 } else { self.network.lost }) {
             return;
@@ -129,45 +134,45 @@ impl World {
         let request = Box::new(Request::Partition(command));
         let is_slow = crate::entities::locks_race(self.setup.seed) && !self.healed && self.random.chance(200);
         let at = self.soon(50, if is_slow { 50 * MS } else { MS });
-        self.queue.push(at, SimEvent::Ask { to: node, partition: to, request, asker: Asker::Peer });
+        self.queue.push(at, SimEvent::Ask { to: node, partition: to, request, requester: Requester::Peer });
     }
 
     /// Builds the work item from the current state and dispatches it to a free worker.
-    pub(super) fn hand_out(&mut self, hand_out: &HandOut) -> Result<(), Violation> {
-        let HandOut { life, partition, work, generation } = hand_out;
+    pub(super) fn hand_out(&mut self, hand_out: &DeliveryAttempt) -> Result<(), Violation> {
+        let DeliveryAttempt { process_id, partition, work, generation } = hand_out;
         let now = self.now;
-        let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
+        let Some(machine) = self.nodes.get_mut(process_id.node) else { return Ok(()) };
         machine.catch_up(now);
-        let Some(process) = machine.process(*life) else { return Ok(()) };
+        let Some(process) = machine.process(*process_id) else { return Ok(()) };
         let stamp = process.stamp();
-        let Some(resident) = process.residents.get_mut(partition) else { return Ok(()) };
-        if resident.out.get(work) != Some(generation) {
+        let Some(hosted) = process.replicas.get_mut(partition) else { return Ok(()) };
+        if hosted.out.get(work) != Some(generation) {
             return Ok(());
         }
-        if !resident.core.may_hand_out(work) {
-            self.queue.push(now + 5 * MS, SimEvent::HandOut(hand_out.clone()));
+        if !hosted.core.may_hand_out(work) {
+            self.queue.push(now + 5 * MS, SimEvent::DeliverWork(hand_out.clone()));
             return Ok(());
         }
-        let item = match resident.core.build(work, stamp) {
+        let item = match hosted.core.build(work, stamp) {
             Ok(Some(item)) => item,
             Ok(None) => {
-                resident.out.remove(work);
+                hosted.out.remove(work);
                 return Ok(());
             }
-            Err(halt) => return self.feed(*life, *partition, Event::from(&halt)),
+            Err(halt) => return self.feed(*process_id, *partition, Event::from(&halt)),
         };
-        let committed = resident.core.committed().index;
+        let committed = hosted.core.committed().index;
         if let Some(reference) = self.checkers.references.get(partition.0 as usize) {
             reference.on_work_item(committed)?;
         }
         if let Work::Activity { key } = work {
-            self.serves(*life, *partition, "an activity")?;
+            self.serves(*process_id, *partition, "an activity")?;
             let needed = self.setup.activities();
             if self.checkers.ahead.on_handed_out(*partition, key, committed, needed)? {
                 self.marks.reach("activity ran ahead of its turn");
             }
         }
-        self.queue.push(now + PATIENCE, SimEvent::Overdue(hand_out.clone()));
+        self.queue.push(now + TIMEOUT, SimEvent::Overdue(hand_out.clone()));
         let twice = !self.healed && self.random.chance(40);
         if twice {
             self.marks.reach("work item handed out twice");
@@ -178,9 +183,9 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn overdue(&mut self, mut overdue: HandOut) -> Result<(), Violation> {
-        let Some(resident) = self.resident(overdue.life, overdue.partition) else { return Ok(()) };
-        let Some(generation) = resident.out.get_mut(&overdue.work) else { return Ok(()) };
+    pub(super) fn overdue(&mut self, mut overdue: DeliveryAttempt) -> Result<(), Violation> {
+        let Some(hosted) = self.hosted_replica(overdue.process_id, overdue.partition) else { return Ok(()) };
+        let Some(generation) = hosted.out.get_mut(&overdue.work) else { return Ok(()) };
         if *generation != overdue.generation {
             return Ok(());
         }

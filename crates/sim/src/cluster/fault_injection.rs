@@ -13,7 +13,7 @@ use platform::fault::Restart;
 use super::World;
 use super::process::{LOG, node_id};
 use super::queue::{MS, Micros, SimEvent};
-use crate::faults::{Death, Fault};
+use crate::faults::{CrashKind, Fault};
 use crate::violation::Violation;
 
 impl World {
@@ -46,15 +46,15 @@ impl World {
                 self.jump(node, forward, ms);
                 return Ok(());
             }
-            Fault::RotTail { lacks, ms, .. } => {
-                if self.rotted.is_some() {
+            Fault::CorruptTail { lacks, ms, .. } => {
+                if self.corrupted.is_some() {
                     return Ok(());
                 }
                 self.network.isolate(lacks, self.nodes.len());
                 ms * MS
             }
-            Fault::RotVote => {
-                self.vote_rots = Some(self.now);
+            Fault::CorruptVote => {
+                self.vote_corruption_at = Some(self.now);
                 return Ok(());
             }
             Fault::Isolate { node, ms } => {
@@ -67,8 +67,8 @@ impl World {
                 self.network.isolate(node, self.nodes.len());
                 ms * MS
             }
-            Fault::HandOverInVain { partition, heir, ms } => {
-                self.hand_over_in_vain(PartitionId(partition), heir, ms)?
+            Fault::FailedTransfer { partition, transferee, ms } => {
+                self.inject_failed_transfer(PartitionId(partition), transferee, ms)?
             }
             Fault::Members { partition, replicas } => {
                 return self.want_members(PartitionId(partition), replicas);
@@ -106,23 +106,23 @@ impl World {
         self.marks.reach("other members wanted");
         let replicas = nodes.into_iter().map(|node| self.setup.replica_on(NodeId(node)));
         self.wanted.insert(partition, replicas.collect());
-        let lives: Vec<_> = (0..self.nodes.len()).filter_map(|node| self.life(node)).collect();
-        lives.into_iter().try_for_each(|life| self.tell_wanted(life, partition))
+        let process_ids: Vec<_> = (0..self.nodes.len()).filter_map(|node| self.process_id(node)).collect();
+        process_ids.into_iter().try_for_each(|process_id| self.send_desired_members(process_id, partition))
     }
 
     /// Returns the delay until the transfer target is reachable again.
-    pub(crate) fn hand_over_in_vain(
+    pub(crate) fn inject_failed_transfer(
         &mut self,
         partition: PartitionId,
-        heir: usize,
+        successor: usize,
         ms: u64,
     ) -> Result<Micros, Violation> {
-        let leader = self.leader(partition).filter(|leader| *leader != heir);
-        let Some(life) = leader.and_then(|leader| self.life(leader)) else { return Ok(0) };
+        let leader = self.leader(partition).filter(|leader| *leader != successor);
+        let Some(process_id) = leader.and_then(|leader| self.process_id(leader)) else { return Ok(0) };
         self.marks.reach("heir lost before it led");
-        self.network.isolate(heir, self.nodes.len());
-        let to = vec![self.setup.replica_on(node_id(heir))];
-        self.feed(life, partition, Event::HandOver { to })?;
+        self.network.isolate(successor, self.nodes.len());
+        let to = vec![self.setup.replica_on(node_id(successor))];
+        self.feed(process_id, partition, Event::HandOver { to })?;
         Ok(ms * MS)
     }
 
@@ -132,10 +132,10 @@ impl World {
         }
     }
 
-    fn strike(&mut self, node: usize, death: Death) -> Result<(), Violation> {
+    fn strike(&mut self, node: usize, death: CrashKind) -> Result<(), Violation> {
         match death {
-            Death::Now(how) => self.kill(node, how),
-            Death::AtIo(more) => {
+            CrashKind::Now(how) => self.kill(node, how),
+            CrashKind::AtIo(more) => {
                 self.on_disk(node, |disk| disk.crash_at_io(disk.counters().ios + more));
             }
         }
@@ -160,18 +160,18 @@ impl World {
                 self.claim_lease();
                 self.raise_lease();
             }
-            Some(Fault::Whole(fault)) => self.mend_whole(&fault),
-            Some(Fault::Isolate { .. } | Fault::IsolateLeader { .. } | Fault::HandOverInVain { .. }) => {
-                self.network.mend();
+            Some(Fault::Whole(fault)) => self.heal_cluster_fault(&fault),
+            Some(Fault::Isolate { .. } | Fault::IsolateLeader { .. } | Fault::FailedTransfer { .. }) => {
+                self.network.heal_links();
             }
-            Some(Fault::RotTail { node, lacks, ms }) => {
-                self.network.mend();
-                self.rot_tail(node, lacks, ms);
+            Some(Fault::CorruptTail { node, lacks, ms }) => {
+                self.network.heal_links();
+                self.corrupt_tail(node, lacks, ms);
             }
             Some(
                 Fault::Kill { .. }
                 | Fault::PowerCut
-                | Fault::RotVote
+                | Fault::CorruptVote
                 | Fault::FailSync { .. }
                 | Fault::ClockJump { .. }
                 | Fault::Members { .. }
@@ -184,16 +184,16 @@ impl World {
 
     /// A replica on this node has made a new term durable.
     pub(super) fn voted(&mut self, node: usize) {
-        if self.vote_rots.take().is_some() && !self.healed && self.rotted.is_none() {
+        if self.vote_corruption_at.take().is_some() && !self.healed && self.corrupted.is_none() {
             self.marks.reach("last append rotted right after a vote");
-            self.rot_tail(node, node, 0);
+            self.corrupt_tail(node, node, 0);
         }
     }
 
     /// Cuts power to all nodes, and corrupts one node's last synced write, which has no durability
     /// marker.
-    fn rot_tail(&mut self, node: usize, lacks: usize, ms: u64) {
-        if self.healed || self.rotted.is_some() {
+    fn corrupt_tail(&mut self, node: usize, lacks: usize, ms: u64) {
+        if self.healed || self.corrupted.is_some() {
             return;
         }
         for other in 0..self.nodes.len() {
@@ -203,15 +203,15 @@ impl World {
         let Some(machine) = self.nodes.get_mut(node) else { return };
         machine.bring_up_disk();
         machine.restarting = true;
-        let place = storage::testing::corruption::unvouched(&machine.disk, Path::new(LOG));
+        let place = storage::testing::corruption::unmarked_append(&machine.disk, Path::new(LOG));
         let Some((path, place)) = place else { return };
         let offset = place.start as u64 + self.random.below(place.len() as u64);
         let bit = u8::try_from(self.random.below(8)).unwrap_or(0);
         if machine.disk.flip_bit(&path, offset, bit) {
-            let rotted = format!("bit {bit} of {} at {offset} flipped", path.display());
-            self.trace.line(format_args!("{} node {node}: {rotted}", self.now));
+            let description = format!("bit {bit} of {} at {offset} flipped", path.display());
+            self.trace.line(format_args!("{} node {node}: {description}", self.now));
             self.marks.reach("last append rotted before anything vouched for it");
-            (machine.rotted, self.rotted) = (Some(rotted), Some(node));
+            (machine.corrupted, self.corrupted) = (Some(description), Some(node));
         }
     }
 
@@ -223,9 +223,9 @@ impl World {
     /// Kills a process and schedules its restart for some time after `late`.
     pub(crate) fn kill_for(&mut self, node: usize, how: Restart, late: u64) {
         if self.is_lying(node) {
-            return self.take_away(node);
+            return self.power_off(node);
         }
-        let is_one_short = !self.lost.is_empty() || !self.harmed.is_empty();
+        let is_one_short = !self.lost.is_empty() || !self.faulty_disks.is_empty();
         let Some(machine) = self.nodes.get_mut(node) else { return };
         if machine.restarting {
             return;
@@ -268,9 +268,9 @@ impl World {
     }
 
     /// Whether a node's WAL is idle and has written a durability marker.
-    pub fn has_vouched(&self, node: usize) -> bool {
+    pub fn is_marked_durable(&self, node: usize) -> bool {
         let process = self.nodes.get(node).and_then(|machine| machine.process.as_ref());
-        process.is_some_and(|process| process.vouched)
+        process.is_some_and(|process| process.marked_durable)
     }
 
     /// Each partition's last committed entry on a node.
@@ -282,16 +282,16 @@ impl World {
                 self.wanted.get(partition).is_some_and(|all| all.contains(&replica))
             };
             let members = process
-                .residents
+                .replicas
                 .iter()
                 .filter(|(partition, it)| takes_part(partition, it.core.group().replica().0));
-            members.map(|(_, resident)| resident.core.committed()).collect()
+            members.map(|(_, hosted)| hosted.core.committed()).collect()
         })
     }
 
     /// Makes clients check every orchestration again.
-    pub fn look_again(&mut self, purging: bool) {
-        self.clients.look_again(purging);
+    pub fn recheck(&mut self, purging: bool) {
+        self.clients.recheck(purging);
         for client in 0..self.clients.len() {
             let at = self.soon(MS, 50 * MS);
             self.queue.push(at, SimEvent::Client(client));

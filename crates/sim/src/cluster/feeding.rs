@@ -10,7 +10,7 @@ use engine::rows::WorkingSet;
 use engine::time::Timestamp;
 use partition::core::Partition;
 use partition::messages::{Event, Outputs};
-use partition::replica::freshness::{AsOf, Whole};
+use partition::replica::freshness::{AsOf, CaughtUp};
 use partition::replica::{MembersWanted, Pace};
 use platform::Clock;
 use platform::fault::Restart;
@@ -35,12 +35,17 @@ impl World {
         };
         machine.bring_up_disk();
         machine.catch_up(now);
-        let life = machine.next_life(node);
-        match Process::start(life, &setup, &machine.disk, machine.clock.clone(), self.harmed.contains(&node))
-        {
+        let process_id = machine.next_process_id(node);
+        match Process::start(
+            process_id,
+            &setup,
+            &machine.disk,
+            machine.clock.clone(),
+            self.faulty_disks.contains(&node),
+        ) {
             Ok(process) => {
                 machine.process = Some(process);
-                machine.rotted = None;
+                machine.corrupted = None;
             }
             Err(_) if machine.disk.is_halted() || machine.may_halt() => return self.died_opening(node),
             Err(StartError::Full) => {
@@ -48,59 +53,60 @@ impl World {
                 return Ok(());
             }
             Err(StartError::Damaged(why) | StartError::Other(why)) => {
-                let is_rotted = machine.rotted.is_some();
-                if self.is_given_up(node) {
+                let is_corrupt = machine.corrupted.is_some();
+                if self.evict_if_syncs_lost(node) {
                     return Ok(());
                 }
-                let invariant = if is_rotted { violation::NOTICED } else { "NodeOpens" };
+                let invariant = if is_corrupt { violation::NOTICED } else { "NodeOpens" };
                 return Err(Violation { invariant, detail: format!("node {node}: {why}") });
             }
         }
-        self.trace.line(format_args!("{now} node {node} started, life {}", life.number));
-        for partition in self.partitions_on(life) {
-            self.opened(life, partition)?;
-            self.tell_wanted(life, partition)?;
+        self.trace.line(format_args!("{now} node {node} started, life {}", process_id.number));
+        for partition in self.partitions_on(process_id) {
+            self.opened(process_id, partition)?;
+            self.send_desired_members(process_id, partition)?;
             if setup.sites > 0 {
                 continue;
             }
             // Some learn of the owner only when they are asked to raise the lease.
             if self.random.chance(700) {
-                self.feed(life, partition, Event::OwnedBy(self.lease.clone()))?;
+                self.feed(process_id, partition, Event::OwnedBy(self.lease.clone()))?;
             }
         }
         if setup.nodes > 1 {
-            self.queue.push(self.soon(0, 10 * MS), SimEvent::Tick(life));
+            self.queue.push(self.soon(0, 10 * MS), SimEvent::Tick(process_id));
         }
         if setup.sites > 0 {
-            self.begin_control(life);
+            self.begin_control(process_id);
         }
         self.notice(node, None);
         Ok(())
     }
 
     /// The partitions of which a process has a replica open.
-    pub(crate) fn partitions_on(&self, life: ProcessId) -> Vec<PartitionId> {
-        let process = self.nodes.get(life.node).and_then(|machine| machine.process.as_ref());
-        process.map_or_else(Vec::new, |process| process.residents.keys().copied().collect())
+    pub(crate) fn partitions_on(&self, process_id: ProcessId) -> Vec<PartitionId> {
+        let process = self.nodes.get(process_id.node).and_then(|machine| machine.process.as_ref());
+        process.map_or_else(Vec::new, |process| process.replicas.keys().copied().collect())
     }
 
     /// A replica is open.
-    pub(crate) fn opened(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
-        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let (term, stored) = (resident.core.group().term(), resident.core.committed().index);
-        let (doubtful, replica) = (resident.core.group().is_doubtful(), resident.replica);
+    pub(crate) fn opened(&mut self, process_id: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return Ok(()) };
+        let (term, stored) = (hosted.core.group().term(), hosted.core.committed().index);
+        let (is_recovering, replica) = (hosted.core.group().is_recovering(), hosted.replica);
         if stored > 0 {
             self.marks.reach("checkpoint survived a restart");
         }
-        if doubtful {
+        if is_recovering {
             self.marks.reach("replica in doubt of what it acknowledged");
         }
         self.checkers.elections.on_opened(partition, replica, term)?;
-        if let Some(group) = group_on(&self.nodes, life.node, partition).filter(|_| self.is_honest(life.node))
+        if let Some(group) =
+            group_on(&self.nodes, process_id.node, partition).filter(|_| self.is_honest(process_id.node))
         {
             self.checkers.members.on_opened(partition, group)?;
         }
-        self.feed(life, partition, Event::Woke)
+        self.feed(process_id, partition, Event::Woke)
     }
 
     pub(crate) fn died_opening(&mut self, node: usize) -> Result<(), Violation> {
@@ -110,34 +116,34 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn tick(&mut self, life: ProcessId) -> Result<(), Violation> {
-        let Some(process) = self.process(life) else { return Ok(()) };
+    pub(super) fn tick(&mut self, process_id: ProcessId) -> Result<(), Violation> {
+        let Some(process) = self.process(process_id) else { return Ok(()) };
         process.ticks += 1;
         let is_slow = process.ticks.is_multiple_of(super::SLOWLY);
-        self.queue.push(self.now + super::TICK, SimEvent::Tick(life));
-        let at = self.nodes.get(life.node).map_or(Duration::ZERO, |machine| machine.clock.monotonic());
-        self.partitions_on(life).into_iter().try_for_each(|partition| {
-            let pace = self.resident(life, partition).map(|resident| resident.core.pace());
+        self.queue.push(self.now + super::TICK, SimEvent::Tick(process_id));
+        let at = self.nodes.get(process_id.node).map_or(Duration::ZERO, |machine| machine.clock.monotonic());
+        self.partitions_on(process_id).into_iter().try_for_each(|partition| {
+            let pace = self.hosted_replica(process_id, partition).map(|hosted| hosted.core.pace());
             if pace == Some(Pace::Slow) {
                 self.marks.reach("clock of an unused group went slowly");
             }
             if pace == Some(Pace::Usual) || (is_slow && pace == Some(Pace::Slow)) {
-                self.feed(life, partition, Event::Ticked(at))?;
+                self.feed(process_id, partition, Event::Ticked(at))?;
             }
-            self.look_at_stamp(life, partition)?;
-            self.look_at_age(life, partition, at)
+            self.check_stamp(process_id, partition)?;
+            self.check_staleness(process_id, partition, at)
         })
     }
 
     /// One clock that is an hour off stamps nothing, unless that is undetectable: too few seed
     /// nodes responded, or others' clocks are wrong as well.
-    fn look_at_stamp(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+    fn check_stamp(&mut self, process_id: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let now = Timestamp::new(EPOCH_SECONDS, 0).plus(Duration::from_micros(self.now));
-        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let stamp = resident.core.last_stamp();
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return Ok(()) };
+        let stamp = hosted.core.last_stamp();
         let is_excused = self.wrong_clock.as_ref().is_some_and(|clock| clock.has_stamped);
         require(is_excused || stamp.since(now) < FAR_AHEAD, "StampsAreTrue", || {
-            format!("{partition:?} is at {stamp:?} on node {} at {now:?}", life.node)
+            format!("{partition:?} is at {stamp:?} on node {} at {now:?}", process_id.node)
         })
     }
 
@@ -145,34 +151,34 @@ impl World {
     /// fault phase some notifications are lost.
     pub(super) fn notice(&mut self, node: usize, only: Option<PartitionId>) {
         let others = (0..self.nodes.len()).filter(|other| *other != node);
-        let lives: Vec<_> = others.filter_map(|other| self.life(other)).collect();
-        for life in lives {
+        let process_ids: Vec<_> = others.filter_map(|other| self.process_id(other)).collect();
+        for process_id in process_ids {
             if !self.healed && self.random.chance(300) {
                 continue;
             }
             let at = self.soon(MS, 10 * MS);
-            let partitions = self.partitions_on(life).into_iter();
+            let partitions = self.partitions_on(process_id).into_iter();
             for partition in partitions.filter(|partition| only.is_none_or(|only| only == *partition)) {
-                self.queue.push(at, SimEvent::Feed(life, partition, Box::new(Event::Stirred)));
+                self.queue.push(at, SimEvent::Feed(process_id, partition, Box::new(Event::PeerChanged)));
             }
         }
     }
 
     /// Checks the age that a follower reports for stale reads.
-    fn look_at_age(
+    fn check_staleness(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         at: Duration,
     ) -> Result<(), Violation> {
         let highest = self.checkers.committed.highest(partition);
-        let Some(resident) = self.resident(life, partition).filter(|_| partition != CATALOG) else {
+        let Some(hosted) = self.hosted_replica(process_id, partition).filter(|_| partition != CATALOG) else {
             return Ok(());
         };
-        resident.ticks.insert(at, highest);
-        let Ok(AsOf { entry, whole: Whole::At(then), .. }) = resident.core.as_of() else { return Ok(()) };
-        resident.ticks = resident.ticks.split_off(&then);
-        let committed = resident.ticks.values().next().copied().unwrap_or(0);
+        hosted.ticks.insert(at, highest);
+        let Ok(AsOf { entry, whole: CaughtUp::At(then), .. }) = hosted.core.as_of() else { return Ok(()) };
+        hosted.ticks = hosted.ticks.split_off(&then);
+        let committed = hosted.ticks.values().next().copied().unwrap_or(0);
         if entry.index < highest {
             self.marks.reach("rows shown that lack something");
         }
@@ -180,74 +186,84 @@ impl World {
     }
 
     /// Sends a replica its desired membership, in runs without a catalog.
-    pub(super) fn tell_wanted(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+    pub(super) fn send_desired_members(
+        &mut self,
+        process_id: ProcessId,
+        partition: PartitionId,
+    ) -> Result<(), Violation> {
         let Some(replicas) = self.wanted.get(&partition).filter(|_| self.setup.sites == 0).cloned() else {
             return Ok(());
         };
         let replicas = replicas.into_iter().map(ReplicaId).collect();
-        self.feed(life, partition, Event::Wanted(MembersWanted { replicas, ..MembersWanted::default() }))
+        self.feed(
+            process_id,
+            partition,
+            Event::DesiredMembers(MembersWanted { replicas, ..MembersWanted::default() }),
+        )
     }
 
-    pub(crate) fn resident(
+    pub(crate) fn hosted_replica(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
     ) -> Option<&mut super::process::HostedReplica> {
-        self.process(life)?.residents.get_mut(&partition)
+        self.process(process_id)?.replicas.get_mut(&partition)
     }
 
     /// Delivers an event to a core.
     pub(crate) fn feed(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         event: Event,
     ) -> Result<(), Violation> {
         let now = self.now;
-        let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
+        let Some(machine) = self.nodes.get_mut(process_id.node) else { return Ok(()) };
         machine.catch_up(now);
-        let Some(process) = machine.process(life) else { return Ok(()) };
+        let Some(process) = machine.process(process_id) else { return Ok(()) };
         if process.correct_time() {
             self.marks.reach("wrong clock corrected by the seeds'");
-            self.partitions_on(life).into_iter().try_for_each(|it| self.feed(life, it, Event::TimeSet))?;
-            return self.feed(life, partition, event);
+            self.partitions_on(process_id)
+                .into_iter()
+                .try_for_each(|it| self.feed(process_id, it, Event::TimeSet))?;
+            return self.feed(process_id, partition, event);
         }
         let stamp = process.stamp();
         let can_tell = process.agreed.is_known();
-        let Some(resident) = process.residents.get_mut(&partition) else { return Ok(()) };
-        if let Some(clock) = self.wrong_clock.as_mut().filter(|clock| clock.node == life.node) {
-            clock.has_stamped |= !can_tell && resident.core.group().role() == Role::Established;
+        let Some(hosted) = process.replicas.get_mut(&partition) else { return Ok(()) };
+        if let Some(clock) = self.wrong_clock.as_mut().filter(|clock| clock.node == process_id.node) {
+            clock.has_stamped |= !can_tell && hosted.core.group().role() == Role::Established;
         }
-        if matches!(event, Event::Asked { .. }) && resident.core.group().waits_for_a_voter() {
+        if matches!(event, Event::Command { .. }) && hosted.core.group().waits_for_a_voter() {
             self.marks.reach("leader asked while its witness is full");
         }
         if matches!(event, Event::Stored { .. }) {
             // The same rows come from the tables now.
-            resident.compared = None;
+            hosted.compared = None;
         }
-        let fixed_end = unstored::fixed_end(self.setup.seed, &resident.core, &event);
-        resident.core.step(event, stamp, &mut resident.outputs);
+        let fixed_end = unstored::fixed_end(self.setup.seed, &hosted.core, &event);
+        hosted.core.step(event, stamp, &mut hosted.outputs);
         if let Some(end) = fixed_end {
             self.marks.reach("replica too far ahead of its tables");
-            unstored::on_step(&resident.core, end)?;
+            unstored::on_step(&hosted.core, end)?;
         }
-        self.checkers.idle_mode.on_step(partition, resident.core.group())?;
-        let settles = !std::mem::replace(&mut resident.settling, true);
-        let has_answered = !resident.outputs.settled.is_empty();
+        self.checkers.idle_mode.on_step(partition, hosted.core.group())?;
+        let settles = !std::mem::replace(&mut hosted.settling, true);
+        let has_answered = !hosted.outputs.settled.is_empty();
         if let Some(pause) = machine.pause_due.take_if(|_| has_answered) {
             machine.paused_until = now + pause;
         }
         if settles {
             let at = self.soon(0, 60);
-            self.queue.push(at, SimEvent::Settle(life, partition));
+            self.queue.push(at, SimEvent::Settle(process_id, partition));
         }
-        self.look_at_catalog(life, partition)?;
-        self.look_at_disk(life.node);
+        self.check_catalog(process_id, partition)?;
+        self.check_disk(process_id.node);
         Ok(())
     }
 
     /// Kills the node's process if its disk has halted.
-    pub(crate) fn look_at_disk(&mut self, node: usize) {
+    pub(crate) fn check_disk(&mut self, node: usize) {
         let Some(machine) = self.nodes.get(node) else { return };
         if machine.disk.is_halted() && machine.process.is_some() {
             self.marks.reach("process killed between two I/Os");
@@ -256,92 +272,98 @@ impl World {
         }
     }
 
-    pub(super) fn settle(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+    pub(super) fn settle(&mut self, process_id: ProcessId, partition: PartitionId) -> Result<(), Violation> {
         let now = self.now;
-        let Some(machine) = self.nodes.get_mut(life.node) else { return Ok(()) };
+        let Some(machine) = self.nodes.get_mut(process_id.node) else { return Ok(()) };
         machine.catch_up(now);
-        let Some(process) = machine.process(life) else { return Ok(()) };
+        let Some(process) = machine.process(process_id) else { return Ok(()) };
         let stamp = process.stamp();
-        let Some(resident) = process.residents.get_mut(&partition) else { return Ok(()) };
-        resident.settling = false;
-        let has_to_wait = unstored::timers_have_to_wait(self.setup.seed, &resident.core);
-        resident.core.settle(stamp, &mut resident.outputs);
-        unstored::on_settled(has_to_wait, &resident.outputs.perform)?;
-        let outputs = std::mem::take(&mut resident.outputs);
+        let Some(hosted) = process.replicas.get_mut(&partition) else { return Ok(()) };
+        hosted.settling = false;
+        let has_to_wait = unstored::timers_have_to_wait(self.setup.seed, &hosted.core);
+        hosted.core.settle(stamp, &mut hosted.outputs);
+        unstored::on_settled(has_to_wait, &hosted.outputs.perform)?;
+        let outputs = std::mem::take(&mut hosted.outputs);
         let records = outputs.log.iter().flat_map(|output| &output.records);
-        process.records.on_records(partition, resident.core.group(), records)?;
+        process.records.on_records(partition, hosted.core.group(), records)?;
         if let Some(reference) = self.checkers.references.get_mut(partition.0 as usize) {
-            let log = process.records.log(&key_of(partition, resident.replica));
-            reference.on_settled(life, (log, resident.core.committed().index), &outputs.perform)?;
+            let log = process.records.log(&key_of(partition, hosted.replica));
+            reference.on_settled(process_id, (log, hosted.core.committed().index), &outputs.perform)?;
         }
         if machine.disk.is_halted() {
-            self.look_at_disk(life.node);
+            self.check_disk(process_id.node);
             return Ok(());
         }
         let may_halt = machine.may_halt();
-        if let Some(why) = outputs.halted.as_ref().filter(|why| !self.goes_on_without(life, partition, why)) {
-            if self.is_given_up(life.node) {
+        if let Some(why) =
+            outputs.halted.as_ref().filter(|why| !self.tolerate_halt(process_id, partition, why))
+        {
+            if self.evict_if_syncs_lost(process_id.node) {
                 return Ok(());
             }
-            require(may_halt, "NothingHalts", || format!("{partition:?} on node {}: {why}", life.node))?;
+            require(may_halt, "NothingHalts", || {
+                format!("{partition:?} on node {}: {why}", process_id.node)
+            })?;
             self.marks.reach("sync failed and the node stopped");
             // An operator restarts it after the alert.
-            self.kill(life.node, Restart::PowerCut);
+            self.kill(process_id.node, Restart::PowerCut);
             return Ok(());
         }
-        self.deal_with(life, partition, outputs, stamp)?;
-        self.look(life, partition)
+        self.handle_outputs(process_id, partition, outputs, stamp)?;
+        self.check_replica(process_id, partition)
     }
 
-    fn deal_with(
+    fn handle_outputs(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         outputs: Outputs,
         stamp: Timestamp,
     ) -> Result<(), Violation> {
         if let Some(at) = outputs.wake_at {
             let wait = u64::try_from(at.since(stamp).as_micros()).unwrap_or(0).max(1);
-            self.queue.push(self.now + wait, SimEvent::Feed(life, partition, Box::new(Event::Woke)));
+            self.queue.push(self.now + wait, SimEvent::Feed(process_id, partition, Box::new(Event::Woke)));
         }
         if let Some(upto) = outputs.replaced {
-            self.trace.line(format_args!("{} node {} got {partition:?} to {upto}", self.now, life.node));
-            let replica = self.resident(life, partition).map_or(0, |resident| resident.replica);
+            self.trace
+                .line(format_args!("{} node {} got {partition:?} to {upto}", self.now, process_id.node));
+            let replica = self.hosted_replica(process_id, partition).map_or(0, |hosted| hosted.replica);
             self.checkers.members.on_installed(partition, replica, upto)?;
-            self.replace(life, partition);
+            self.replace(process_id, partition);
         }
-        self.look_at_editions(&outputs.log)?;
-        self.write(life, partition, outputs.log, outputs.flush);
+        self.check_editions(&outputs.log)?;
+        self.write(process_id, partition, outputs.log, outputs.flush);
         if let Some(store) = outputs.store
-            && let Some(tables) = self.resident(life, partition).map(|resident| resident.core.tables())
+            && let Some(tables) =
+                self.hosted_replica(process_id, partition).map(|hosted| hosted.core.tables())
         {
             let at =
                 self.soon(50, if unstored::has_slow_checkpoints(self.setup.seed) { 60 * MS } else { 3 * MS });
-            self.queue.push(at, SimEvent::Store(life, partition, Box::new((tables, store))));
+            self.queue.push(at, SimEvent::Store(process_id, partition, Box::new((tables, store))));
         }
-        self.carry(life, partition, &outputs.behind)?;
-        self.send(life, partition, outputs.messages);
+        self.send_snapshots(process_id, partition, &outputs.behind)?;
+        self.send(process_id, partition, outputs.messages);
         for perform in outputs.perform {
-            self.perform(life, partition, perform)?;
+            self.perform(process_id, partition, perform)?;
         }
         outputs
             .settled
             .into_iter()
-            .try_for_each(|(ticket, settled)| self.settled(life, partition, ticket, settled))
+            .try_for_each(|(ticket, settled)| self.settled(process_id, partition, ticket, settled))
     }
 
-    fn send(&mut self, life: ProcessId, partition: PartitionId, messages: Vec<(u64, bytes::Bytes)>) {
+    fn send(&mut self, process_id: ProcessId, partition: PartitionId, messages: Vec<(u64, bytes::Bytes)>) {
         let nodes = self.nodes.len();
         if partition == CATALOG && self.now < self.catalog_mute_until {
             return;
         }
-        let Some(resident) = self.resident(life, partition) else { return };
-        let from = (life.node, resident.replica);
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return };
+        let from = (process_id.node, hosted.replica);
         let ways = messages.into_iter().flat_map(|(to, bytes)| {
-            resident.ways_to(to, nodes).into_iter().map(move |node| ((node, to), bytes.clone()))
+            hosted.ways_to(to, nodes).into_iter().map(move |node| ((node, to), bytes.clone()))
         });
         for (to, bytes) in ways.collect::<Vec<_>>() {
-            for delay in self.network.deliveries(life.node, to.0) {
+            for delay in self.network.deliveries(process_id.node, to.0) {
                 let bytes = bytes.clone();
                 self.queue.push(self.now + delay, SimEvent::Message { to, partition, from, bytes });
             }
@@ -356,28 +378,28 @@ impl World {
         from: (usize, u64),
         bytes: bytes::Bytes,
     ) -> Result<(), Violation> {
-        let Some(life) = self.life(to.0) else { return Ok(()) };
-        let Some(resident) = self.resident(life, partition) else {
-            return self.suspects_hear(life, partition, (from.1, to.1), bytes);
+        let Some(process_id) = self.process_id(to.0) else { return Ok(()) };
+        let Some(hosted) = self.hosted_replica(process_id, partition) else {
+            return self.step_corrupt_replica(process_id, partition, (from.1, to.1), bytes);
         };
-        if resident.replica == to.1 && resident.learn(from.1, from.0) && !resident.declines(&bytes) {
-            self.feed(life, partition, Event::Received { from: from.1, bytes })
+        if hosted.replica == to.1 && hosted.learn(from.1, from.0) && !hosted.declines(&bytes) {
+            self.feed(process_id, partition, Event::Received { from: from.1, bytes })
         } else {
             Ok(())
         }
     }
 
     /// Checks every replica.
-    pub fn look_at_all(&mut self) -> Result<(), Violation> {
+    pub fn check_all_replicas(&mut self) -> Result<(), Violation> {
         for node in 0..self.nodes.len() {
-            let Some(life) = self.life(node) else { continue };
+            let Some(process_id) = self.process_id(node) else { continue };
             for partition in (0..self.setup.partitions).map(PartitionId) {
-                self.look_closely(life, partition)?;
-                self.look_at_rows(life, partition)?;
+                self.check_digest(process_id, partition)?;
+                self.check_rows(process_id, partition)?;
             }
-            self.look_at_rows(life, CATALOG)?;
+            self.check_rows(process_id, CATALOG)?;
         }
-        self.look_at_errands()
+        self.check_auxiliary()
     }
 
     /// Number of unfinished instances on the leaders, plus one per leaderless partition.
@@ -407,17 +429,17 @@ impl World {
     /// The rows of a partition as its leader has them.
     pub(crate) fn rows_at_leader(&self, partition: PartitionId) -> Option<WorkingSet> {
         let node = self.nodes.get(self.leader(partition)?)?;
-        node.process.as_ref()?.residents.get(&partition)?.core.whole().ok()
+        node.process.as_ref()?.replicas.get(&partition)?.core.whole().ok()
     }
 
-    fn look_at_rows(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
-        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let rows = match resident.core.whole() {
+    fn check_rows(&mut self, process_id: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return Ok(()) };
+        let rows = match hosted.core.whole() {
             Ok(rows) => rows,
             // It is about to detect its disk failure and stop.
-            Err(_) if self.nodes.get(life.node).is_some_and(Node::is_failing) => return Ok(()),
+            Err(_) if self.nodes.get(process_id.node).is_some_and(Node::is_failing) => return Ok(()),
             Err(halt) => {
-                let detail = format!("{partition:?} on node {}: {halt}", life.node);
+                let detail = format!("{partition:?} on node {}: {halt}", process_id.node);
                 return Err(Violation { invariant: "NothingHalts", detail });
             }
         };
@@ -426,50 +448,52 @@ impl World {
             _ => engine::partition::invariants::check(&rows).map(|it| format!("{it:?}")),
         };
         require(unsound.is_none(), "RowsAreSound", || {
-            format!("{partition:?} on node {}: {unsound:?}", life.node)
+            format!("{partition:?} on node {}: {unsound:?}", process_id.node)
         })
     }
 
-    fn look_closely(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
-        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let core = &mut resident.core;
+    fn check_digest(&mut self, process_id: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return Ok(()) };
+        let core = &mut hosted.core;
         let Some(digest) = core.digest().ok().filter(|_| core.keeps_rows()) else { return Ok(()) };
         let id = core.applied();
-        resident.compared = Some(id);
-        self.checkers.digests.on_digest(partition, life.node, id, digest)
+        hosted.compared = Some(id);
+        self.checkers.digests.on_digest(partition, process_id.node, id, digest)
     }
 
     /// Checks all catalog rows if this replica is the first to apply an entry.
-    fn look_at_catalog(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
-        let machine = self.nodes.get_mut(life.node).filter(|_| partition == CATALOG);
-        let resident = machine.and_then(|machine| machine.process(life)?.residents.get(&CATALOG));
+    fn check_catalog(&mut self, process_id: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+        let machine = self.nodes.get_mut(process_id.node).filter(|_| partition == CATALOG);
+        let hosted = machine.and_then(|machine| machine.process(process_id)?.replicas.get(&CATALOG));
         let is_first = |core: &&Partition| core.keeps_rows() && self.checkers.catalog.is_new(core.applied());
-        let Some(core) = resident.map(|resident| &resident.core).filter(is_first) else { return Ok(()) };
+        let Some(core) = hosted.map(|hosted| &hosted.core).filter(is_first) else { return Ok(()) };
         // The core detects unreadable rows itself.
         let Ok(rows) = core.whole() else { return Ok(()) };
         self.checkers.catalog.on_applied(core.applied(), rows)
     }
 
     /// Reports a core's observable state to the checkers.
-    fn look(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
-        if self.resident(life, partition).is_some_and(|it| it.compared != Some(it.core.applied())) {
-            self.look_closely(life, partition)?;
-            self.look_at_catalog(life, partition)?;
+    fn check_replica(&mut self, process_id: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+        if self.hosted_replica(process_id, partition).is_some_and(|it| it.compared != Some(it.core.applied()))
+        {
+            self.check_digest(process_id, partition)?;
+            self.check_catalog(process_id, partition)?;
         }
-        let node = life.node;
-        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let (role, term) = (resident.core.group().role(), resident.core.group().term());
-        let committed = resident.core.committed();
-        let doubt = resident.core.group().is_doubtful().then_some(term);
-        let doubt_is_over = std::mem::replace(&mut resident.doubt, doubt).is_some() && doubt.is_none();
-        let leads = resident.core.leads().map(|epoch| epoch.term);
-        let led = std::mem::replace(&mut resident.led, leads);
-        let members = leads.map(|_| resident.core.group().members().clone());
+        let node = process_id.node;
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return Ok(()) };
+        let (role, term) = (hosted.core.group().role(), hosted.core.group().term());
+        let committed = hosted.core.committed();
+        let recovery_term = hosted.core.group().is_recovering().then_some(term);
+        let has_recovered = std::mem::replace(&mut hosted.unverified_term, recovery_term).is_some()
+            && recovery_term.is_none();
+        let leads = hosted.core.leads().map(|epoch| epoch.term);
+        let led = std::mem::replace(&mut hosted.led, leads);
+        let members = leads.map(|_| hosted.core.group().members().clone());
         // The leader's empty entry is last, so any earlier uncommitted entries were inherited.
-        let inherited = resident.core.group().last().index > resident.core.group().commit() + 1;
-        let is_disputed = resident.core.is_disputed();
-        require(!is_disputed, "NothingIsDisputed", || format!("node {node} disputes {partition:?}"))?;
-        if doubt_is_over {
+        let inherited = hosted.core.group().last().index > hosted.core.group().commit() + 1;
+        let has_mismatch = hosted.core.has_state_mismatch();
+        require(!has_mismatch, "NothingIsDisputed", || format!("node {node} disputes {partition:?}"))?;
+        if has_recovered {
             self.marks.reach("doubt is over");
         }
         if role == Role::Elected && inherited {
@@ -479,32 +503,32 @@ impl World {
             self.checkers.elections.on_leader(partition, term, node)?;
         }
         if let Some(members) = members.filter(|_| self.setup.sites > 0 && partition != CATALOG) {
-            let lost = self.lost.len().max(self.liar.iter().len());
+            let lost = self.lost.len().max(self.lying_disk.iter().len());
             self.checkers.grants.on_members(partition, (&members, committed.index), lost)?;
         }
         if let Some(term) = leads.filter(|_| led != leads) {
             self.trace.line(format_args!("{} node {node} leads {partition:?} in term {term}", self.now));
         }
         self.checkers.committed.on_committed(partition, node, committed)?;
-        self.look_at_members(node, partition, committed.index)?;
+        self.check_members(node, partition, committed.index)?;
         if leads.is_some() && led != leads {
             if partition == CATALOG {
-                self.ask_for_hand_over();
+                self.request_handover();
             } else {
-                self.ask_older_leaders(partition);
+                self.query_deposed_leaders(partition);
             }
         }
         Ok(())
     }
 
-    fn look_at_members(&mut self, node: usize, partition: PartitionId, index: u64) -> Result<(), Violation> {
+    fn check_members(&mut self, node: usize, partition: PartitionId, index: u64) -> Result<(), Violation> {
         let Some(group) = group_on(&self.nodes, node, partition) else { return Ok(()) };
         self.checkers.members.on_applied(partition, group, index)?;
         if !group.replica().is_witness() {
             return Ok(());
         }
         let honest =
-            (0..self.nodes.len()).filter(|node| self.is_honest(*node) && !self.harmed.contains(node));
+            (0..self.nodes.len()).filter(|node| self.is_honest(*node) && !self.faulty_disks.contains(node));
         honest
             .filter_map(|node| group_on(&self.nodes, node, partition))
             .filter(|other| {
@@ -515,10 +539,10 @@ impl World {
 
     /// Whether a node's disk has kept all synced writes.
     fn is_honest(&self, node: usize) -> bool {
-        ![self.rotted, self.liar].contains(&Some(node))
+        ![self.corrupted, self.lying_disk].contains(&Some(node))
     }
 }
 
 pub(crate) fn group_on(nodes: &[Node], node: usize, partition: PartitionId) -> Option<&Group> {
-    Some(nodes.get(node)?.process.as_ref()?.residents.get(&partition)?.core.group())
+    Some(nodes.get(node)?.process.as_ref()?.replicas.get(&partition)?.core.group())
 }

@@ -10,7 +10,7 @@ use partition::dispatch::Work;
 use partition::messages::{Event, Request};
 
 use super::World;
-use super::queue::{Asker, HandOut, MS, ProcessId, SimEvent};
+use super::queue::{DeliveryAttempt, MS, ProcessId, Requester, SimEvent};
 use crate::violation::Violation;
 
 /// Sites that may own the hub.
@@ -39,17 +39,18 @@ impl World {
         let (lease, site, app) = (owner.epoch.0, owner.site.clone(), owner.app.clone());
         let command = RaiseEpoch { lease, owner: site, app, ..RaiseEpoch::default() };
         for partition in (0..self.setup.partitions).map(PartitionId) {
-            self.tell_peer(partition, Command::RaiseEpoch(command.clone()));
+            self.send_to_peer(partition, Command::RaiseEpoch(command.clone()));
             let request = Box::new(Request::Partition(Command::RaiseEpoch(command.clone())));
             let to = self.leader(partition).unwrap_or(0);
             let late = self.soon(MS, LATE);
-            self.queue.push(late, SimEvent::Ask { to, partition, request, asker: Asker::Peer });
-            let lives: Vec<ProcessId> = (0..self.nodes.len()).filter_map(|node| self.life(node)).collect();
-            for life in lives {
+            self.queue.push(late, SimEvent::Ask { to, partition, request, requester: Requester::Peer });
+            let process_ids: Vec<ProcessId> =
+                (0..self.nodes.len()).filter_map(|node| self.process_id(node)).collect();
+            for process_id in process_ids {
                 if self.random.chance(300) {
-                    let heard = Box::new(Event::OwnedBy(owner.clone()));
+                    let event = Box::new(Event::OwnedBy(owner.clone()));
                     let at = self.soon(0, LATE);
-                    self.queue.push(at, SimEvent::Feed(life, partition, heard));
+                    self.queue.push(at, SimEvent::Feed(process_id, partition, event));
                 }
             }
         }
@@ -58,25 +59,30 @@ impl World {
     /// Handles a partition's new owner: outstanding turns and batches are invalid, and are dispatched again.
     pub(super) fn owned_by(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         owner: &Owner,
     ) -> Result<(), Violation> {
         let at = self.soon(20, MS);
-        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let term = resident.led_in();
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return Ok(()) };
+        let term = hosted.led_in();
         let mut again = Vec::new();
-        for (work, generation) in &mut resident.out {
+        for (work, generation) in &mut hosted.out {
             if !matches!(work, Work::Activity { .. }) {
                 *generation += 1;
-                again.push(HandOut { life, partition, work: work.clone(), generation: *generation });
+                again.push(DeliveryAttempt {
+                    process_id,
+                    partition,
+                    work: work.clone(),
+                    generation: *generation,
+                });
             }
         }
         if !again.is_empty() {
             self.marks.reach("lease moved with turns out");
         }
         for hand_out in again {
-            self.queue.push(at, SimEvent::HandOut(hand_out));
+            self.queue.push(at, SimEvent::DeliverWork(hand_out));
         }
         self.checkers.owners.on_owned(partition, term, owner)
     }
@@ -84,8 +90,10 @@ impl World {
     /// Claims the last committed epoch for another site or app, as a restored catalog would.
     pub(super) fn claim_lease(&mut self) {
         for partition in (0..self.setup.partitions).map(PartitionId) {
-            let Some(life) = self.leader(partition).and_then(|node| self.life(node)) else { continue };
-            let Some(core) = self.resident(life, partition).map(|resident| &mut resident.core) else {
+            let Some(process_id) = self.leader(partition).and_then(|node| self.process_id(node)) else {
+                continue;
+            };
+            let Some(core) = self.hosted_replica(process_id, partition).map(|hosted| &mut hosted.core) else {
                 continue;
             };
             let Some(meta) = core.meta().ok().filter(|meta| meta.applied == core.committed()) else {
@@ -97,7 +105,7 @@ impl World {
                 let other = if self.random.chance(500) { &mut site } else { &mut app };
                 other.push_str("other");
                 let command = RaiseEpoch { lease: epoch.0, owner: site, app, ..RaiseEpoch::default() };
-                self.tell_peer(partition, Command::RaiseEpoch(command));
+                self.send_to_peer(partition, Command::RaiseEpoch(command));
             }
         }
     }

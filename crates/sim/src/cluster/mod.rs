@@ -76,7 +76,7 @@ pub struct World {
     /// The simulated clients.
     pub clients: Clients,
     /// The auxiliary workloads.
-    pub errands: AuxiliaryWorkloads,
+    pub auxiliary: AuxiliaryWorkloads,
     /// The simulated workers.
     pub workers: Workers,
     /// Each partition's desired members.
@@ -86,15 +86,15 @@ pub struct World {
     /// The fault schedule.
     pub plan: Vec<(Micros, Fault)>,
     /// The one node, if any, that lost an acknowledged write to corruption.
-    pub rotted: Option<usize>,
+    pub corrupted: Option<usize>,
     /// When corruption of the next vote was armed.
-    pub vote_rots: Option<Micros>,
+    pub vote_corruption_at: Option<Micros>,
     /// Machines that are gone permanently.
     pub lost: BTreeSet<usize>,
     /// The machine whose disk has ignored syncs.
-    pub liar: Option<usize>,
+    pub lying_disk: Option<usize>,
     /// Machines with injected disk faults, which may detect corruption.
-    pub harmed: BTreeSet<usize>,
+    pub faulty_disks: BTreeSet<usize>,
     /// The machine whose log fails with its next sync.
     pub log_fails: Option<usize>,
     /// The process that keeps running with a failed WAL and reports that to its peers.
@@ -138,18 +138,18 @@ impl World {
             nodes,
             network: Network::new(fork(0x100)),
             clients: Clients::new(fork(0x200), &setup),
-            errands: AuxiliaryWorkloads::new(&setup),
+            auxiliary: AuxiliaryWorkloads::new(&setup),
             workers: Workers::new(fork(0x300)),
             wanted: (0..setup.partitions)
                 .map(|partition| (PartitionId(partition), setup.first_voters().collect()))
                 .collect(),
             lease: Owner { epoch: LeaseEpoch(1), site: "site-0".to_owned(), app: String::new() },
             plan,
-            rotted: None,
-            vote_rots: None,
+            corrupted: None,
+            vote_corruption_at: None,
             lost: BTreeSet::new(),
-            liar: None,
-            harmed: BTreeSet::new(),
+            lying_disk: None,
+            faulty_disks: BTreeSet::new(),
             log_fails: None,
             failed: None,
             operator: None,
@@ -180,8 +180,8 @@ impl World {
         for client in 0..self.clients.len() {
             self.queue.push(self.now + pace * (1 + client as u64), SimEvent::Client(client));
         }
-        self.begin_bustle();
-        self.begin_errands();
+        self.start_background_traffic();
+        self.start_auxiliary();
         for (number, (at, _)) in self.plan.iter().enumerate() {
             self.queue.push(self.now + *at, SimEvent::Fault(number));
         }
@@ -191,16 +191,16 @@ impl World {
     pub fn run(&mut self, until: Micros, done: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
         while !done(self) {
             match self.queue.pop() {
-                Some((at, happening)) if at <= until => {
+                Some((at, event)) if at <= until => {
                     self.now = at;
-                    match self.paused_until(&happening) {
-                        Some(later) => self.queue.push(later, happening),
-                        None => self.happen(happening)?,
+                    match self.paused_until(&event) {
+                        Some(later) => self.queue.push(later, event),
+                        None => self.happen(event)?,
                     }
                 }
                 later => {
-                    if let Some((at, happening)) = later {
-                        self.queue.push(at, happening);
+                    if let Some((at, event)) = later {
+                        self.queue.push(at, event);
                     }
                     self.now = until;
                     return Ok(done(self));
@@ -211,38 +211,44 @@ impl World {
     }
 
     /// When the event's node resumes, if it is paused.
-    fn paused_until(&self, happening: &SimEvent) -> Option<Micros> {
-        let node = self.nodes.get(happening.node()?)?;
+    fn paused_until(&self, event: &SimEvent) -> Option<Micros> {
+        let node = self.nodes.get(event.node()?)?;
         (node.paused_until > self.now).then_some(node.paused_until)
     }
 
-    fn happen(&mut self, happening: SimEvent) -> Result<(), Violation> {
-        match happening {
+    fn happen(&mut self, sim_event: SimEvent) -> Result<(), Violation> {
+        match sim_event {
             SimEvent::Start(node) => self.start(node),
-            SimEvent::Tick(life) => self.tick(life),
-            SimEvent::Settle(life, partition) => self.settle(life, partition),
-            SimEvent::Feed(life, partition, event) => self.feed(life, partition, *event),
-            SimEvent::LogWrite(life) => self.log_write(life),
-            SimEvent::LogDone(life, owners) => self.log_done(life, owners),
-            SimEvent::Stalled(life, is_stalled) => self.stalled(life, is_stalled),
-            SimEvent::LogIdle(life, appends) => self.log_idle(life, appends),
-            SimEvent::Store(life, partition, store) => self.store(life, partition, *store),
-            SimEvent::Rows { to, partition, carried } => self.bring_rows(to, partition, &carried),
+            SimEvent::Tick(process_id) => self.tick(process_id),
+            SimEvent::Settle(process_id, partition) => self.settle(process_id, partition),
+            SimEvent::Feed(process_id, partition, event) => self.feed(process_id, partition, *event),
+            SimEvent::LogWrite(process_id) => self.log_write(process_id),
+            SimEvent::LogDone(process_id, owners) => self.log_done(process_id, owners),
+            SimEvent::Stalled(process_id, is_stalled) => self.stalled(process_id, is_stalled),
+            SimEvent::LogIdle(process_id, appends) => self.log_idle(process_id, appends),
+            SimEvent::Store(process_id, partition, store) => self.store(process_id, partition, *store),
+            SimEvent::Rows { to, partition, carried } => self.deliver_snapshot(to, partition, &carried),
             SimEvent::Message { to, partition, from, bytes } => self.message(to, partition, from, bytes),
-            SimEvent::Ask { to, partition, request, asker } => self.ask(to, partition, *request, asker),
-            SimEvent::Question { to, partition, question, committed, asker } => {
-                self.question(to, partition, (*question, committed), asker)
+            SimEvent::Ask { to, partition, request, requester } => {
+                self.ask(to, partition, *request, requester)
             }
-            SimEvent::Ticker(life, partition) => self.ticker(life, partition),
-            SimEvent::WebhookSender(life, partition, since) => self.webhook_sender(life, partition, since),
-            SimEvent::TellWanted(life, partition) => self.tell_wanted(life, partition),
+            SimEvent::Query { to, partition, query, committed, requester } => {
+                self.submit_query(to, partition, (*query, committed), requester)
+            }
+            SimEvent::Ticker(process_id, partition) => self.ticker(process_id, partition),
+            SimEvent::WebhookSender(process_id, partition, since) => {
+                self.webhook_sender(process_id, partition, since)
+            }
+            SimEvent::SendDesiredMembers(process_id, partition) => {
+                self.send_desired_members(process_id, partition)
+            }
             SimEvent::Posted(posted) => {
                 self.posted(posted);
                 Ok(())
             }
-            SimEvent::Follow(life) => self.follow(life),
-            SimEvent::LookAtLeases(life) => self.look_at_leases(life),
-            SimEvent::AskForLease(life) => self.ask_for_lease(life),
+            SimEvent::Follow(process_id) => self.follow(process_id),
+            SimEvent::PollLeases(process_id) => self.poll_leases(process_id),
+            SimEvent::AskForLease(process_id) => self.request_node_lease(process_id),
             SimEvent::LeaseAsked { seed, by, asked, mark } => {
                 self.lease_asked(seed, by, (asked, mark));
                 Ok(())
@@ -251,16 +257,16 @@ impl World {
                 self.lease_granted(to, seed, (asked, wall), &grant);
                 Ok(())
             }
-            SimEvent::Told(life, call, settled) => self.told(life, call, *settled),
-            SimEvent::HandOut(hand_out) => self.hand_out(&hand_out),
+            SimEvent::CallReply(process_id, call, settled) => self.on_call_reply(process_id, call, *settled),
+            SimEvent::DeliverWork(hand_out) => self.hand_out(&hand_out),
             SimEvent::Overdue(hand_out) => self.overdue(hand_out),
             SimEvent::Client(client) => self.client(client),
-            SimEvent::Bustle => {
-                self.bustle();
+            SimEvent::BackgroundTraffic => {
+                self.run_background_traffic();
                 Ok(())
             }
-            SimEvent::Errands => {
-                self.errands();
+            SimEvent::AuxiliaryRound => {
+                self.run_auxiliary_round();
                 Ok(())
             }
             SimEvent::Impatient { call, tries } => self.impatient(call, tries),
@@ -270,13 +276,13 @@ impl World {
     }
 
     /// The running process of a node.
-    pub fn life(&self, node: usize) -> Option<ProcessId> {
-        self.nodes.get(node)?.process.as_ref().map(|process| process.life)
+    pub fn process_id(&self, node: usize) -> Option<ProcessId> {
+        self.nodes.get(node)?.process.as_ref().map(|process| process.process_id)
     }
 
     /// The process with this id, if it is still running.
-    pub(crate) fn process(&mut self, life: ProcessId) -> Option<&mut Process> {
-        self.nodes.get_mut(life.node)?.process(life)
+    pub(crate) fn process(&mut self, process_id: ProcessId) -> Option<&mut Process> {
+        self.nodes.get_mut(process_id.node)?.process(process_id)
     }
 
     /// A random time between `least` and `least + spread` from now.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use platform::fault::SimEntropy;
 
 use super::queue::{MS, Micros};
-use crate::faults::whole::Left;
+use crate::faults::whole::RemainingLinks;
 
 /// The state and fault rates of all links.
 #[derive(Debug)]
@@ -77,10 +77,14 @@ impl Network {
     }
 
     /// Cuts every link outside the topology `left`.
-    pub fn cut_to(&mut self, left: Left, nodes: usize) {
+    pub fn cut_to(&mut self, left: RemainingLinks, nodes: usize) {
         let is_left = |one: usize, other: usize| match left {
-            Left::Ring => matches!(one.abs_diff(other), distance if distance <= 1 || distance == nodes - 1),
-            Left::Bridge { node } => one == node || other == node || (one < nodes / 2) == (other < nodes / 2),
+            RemainingLinks::Ring => {
+                matches!(one.abs_diff(other), distance if distance <= 1 || distance == nodes - 1)
+            }
+            RemainingLinks::Bridge { node } => {
+                one == node || other == node || (one < nodes / 2) == (other < nodes / 2)
+            }
         };
         let links = (0..nodes).flat_map(|one| (0..nodes).map(move |other| (one, other)));
         self.cut.extend(links.filter(|(one, other)| !is_left(*one, *other)));
@@ -92,13 +96,13 @@ impl Network {
     }
 
     /// Reconnects all links.
-    pub fn mend(&mut self) {
+    pub fn heal_links(&mut self) {
         self.cut.clear();
     }
 
     /// Reconnects all links and disables their faults.
     pub fn heal(&mut self) {
-        self.mend();
+        self.heal_links();
         (self.lost, self.doubled, self.late) = (0, 0, 0);
     }
 }

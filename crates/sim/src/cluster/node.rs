@@ -33,7 +33,7 @@ pub struct Node {
     pub drift: i64,
     /// The running process, if any.
     pub process: Option<Process>,
-    lives: u64,
+    incarnations: u64,
     /// How the disk comes back at the next start.
     pub restart: Restart,
     /// Its process is paused until this time, without noticing.
@@ -44,7 +44,7 @@ pub struct Node {
     pub restarting: bool,
     /// Where its last synced write was corrupted, if it has not started since. It may refuse to
     /// start.
-    pub rotted: Option<String>,
+    pub corrupted: Option<String>,
     /// Syncs that had failed when the process began.
     failed_before: u64,
 }
@@ -66,12 +66,12 @@ impl Node {
             clock_at: 0,
             drift: 0,
             process: None,
-            lives: 0,
+            incarnations: 0,
             restart: Restart::ProcessKilled,
             paused_until: 0,
             pause_due: None,
             restarting: false,
-            rotted: None,
+            corrupted: None,
             failed_before: 0,
         }
     }
@@ -93,14 +93,14 @@ impl Node {
     }
 
     /// Allocates the id of a new process.
-    pub fn next_life(&mut self, node: usize) -> ProcessId {
-        self.lives += 1;
-        ProcessId { node, number: self.lives }
+    pub fn next_process_id(&mut self, node: usize) -> ProcessId {
+        self.incarnations += 1;
+        ProcessId { node, number: self.incarnations }
     }
 
     /// The process with this id, if it is still running.
-    pub fn process(&mut self, life: ProcessId) -> Option<&mut Process> {
-        self.process.as_mut().filter(|process| process.life == life)
+    pub fn process(&mut self, process_id: ProcessId) -> Option<&mut Process> {
+        self.process.as_mut().filter(|process| process.process_id == process_id)
     }
 
     /// Kills the process between two I/Os.

@@ -24,8 +24,8 @@ impl World {
     pub(crate) fn can_spare_at_rest(&self, node: usize) -> bool {
         let can_spare_one = |partition: PartitionId| {
             let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
-            let residents = processes.filter_map(|process| process.residents.get(&partition));
-            residents.clone().count() > 2 && residents.into_iter().all(|it| self.can_lose_another(it))
+            let replicas = processes.filter_map(|process| process.replicas.get(&partition));
+            replicas.clone().count() > 2 && replicas.into_iter().all(|it| self.can_lose_another(it))
         };
         let mut all = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
         let runs = self.nodes.get(node).is_some_and(|machine| !machine.restarting);
@@ -33,30 +33,30 @@ impl World {
     }
 
     /// Whether the group keeps a quorum after losing another voter, according to this replica.
-    fn can_lose_another(&self, resident: &HostedReplica) -> bool {
-        let members = resident.core.group().settled_members();
-        let nodes = members.members().into_iter().filter_map(|member| resident.node_of(member.0));
+    fn can_lose_another(&self, hosted: &HostedReplica) -> bool {
+        let members = hosted.core.group().settled_members();
+        let nodes = members.members().into_iter().filter_map(|member| hosted.node_of(member.0));
         let lost = nodes.filter(|node| self.lost.contains(node)).count();
-        members.voters.len() > 2 * (lost + 1) && !resident.core.group().is_doubtful()
+        members.voters.len() > 2 * (lost + 1) && !hosted.core.group().is_recovering()
     }
 
     /// Whether other nodes have capacity for the replicas of these, the catalog's too, and of those
     /// that are lost already.
     pub(crate) fn can_replace(&self, nodes: &[usize]) -> bool {
         let gone: Vec<_> = self.lost.iter().chain(nodes).copied().collect();
-        self.setup.room_without(&gone) >= self.setup.voters.max(3)
+        self.setup.capacity_without(&gone) >= self.setup.voters.max(3)
     }
 
     /// Permanently loses a machine and its disk.
     pub(crate) fn lose(&mut self, node: usize) {
         if self.can_spare(node) && self.can_replace(&[node]) {
             self.marks.reach("node lost with its disk");
-            self.take_away(node);
+            self.power_off(node);
         }
     }
 
     /// Powers a machine off without scheduling a restart.
-    pub(crate) fn take_away(&mut self, node: usize) {
+    pub(crate) fn power_off(&mut self, node: usize) {
         let Some(machine) = self.nodes.get_mut(node).filter(|machine| !machine.restarting) else { return };
         machine.restarting = true;
         machine.die(Restart::PowerCut);
@@ -75,20 +75,20 @@ impl World {
         };
         machine.disk.lie();
         self.lost.insert(node);
-        self.liar = Some(node);
+        self.lying_disk = Some(node);
         true
     }
 
     /// Whether a machine's disk ignores syncs, or did and the machine has not restarted.
     pub(super) fn is_lying(&self, node: usize) -> bool {
-        self.liar == Some(node) && self.lost.contains(&node)
+        self.lying_disk == Some(node) && self.lost.contains(&node)
     }
 
     /// Restarts a machine that lost synced writes, once the others have all committed entries.
     /// Earlier, its vote could elect a replica that lacks them (`docs/reference/fault-matrix.md`).
-    pub(crate) fn bring_liar_back(&mut self) -> Result<(), Violation> {
-        let Some(node) = self.liar else { return Ok(()) };
-        self.take_away(node);
+    pub(crate) fn restart_after_lost_syncs(&mut self) -> Result<(), Violation> {
+        let Some(node) = self.lying_disk else { return Ok(()) };
+        self.power_off(node);
         let all = || (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
         let then: Vec<_> =
             all().map(|partition| (partition, self.checkers.committed.highest(partition))).collect();
@@ -107,19 +107,19 @@ impl World {
     /// synced writes.
     fn voters_have(&self, partition: PartitionId, index: u64) -> bool {
         let process = self.leader(partition).and_then(|node| self.nodes.get(node)?.process.as_ref());
-        let Some(leader) = process.and_then(|it| it.residents.get(&partition)) else { return false };
+        let Some(leader) = process.and_then(|it| it.replicas.get(&partition)) else { return false };
         let group = leader.core.group();
         let mut honest =
-            group.members().halves().flatten().filter(|voter| leader.node_of(voter.0) != self.liar);
+            group.members().halves().flatten().filter(|voter| leader.node_of(voter.0) != self.lying_disk);
         honest.all(|voter| group.behind(*voter).is_some_and(|behind| group.last().index >= index + behind))
     }
 
     /// Whether lost synced writes explain a node's corruption. If so, the node is permanently lost.
-    pub(crate) fn is_given_up(&mut self, node: usize) -> bool {
-        let has_lied = self.liar == Some(node);
+    pub(crate) fn evict_if_syncs_lost(&mut self, node: usize) -> bool {
+        let has_lied = self.lying_disk == Some(node);
         if has_lied {
             self.marks.reach("what a lying disk lost is noticed");
-            self.take_away(node);
+            self.power_off(node);
         }
         has_lied
     }

@@ -9,33 +9,33 @@ use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::view;
 use partition::messages::Request;
-use partition::payloads::{Apart, take_out};
+use partition::payloads::{PayloadThresholds, take_out};
 
 use super::World;
-use super::queue::{Asker, MS, Micros, SimEvent};
+use super::queue::{MS, Micros, Requester, SimEvent};
 use crate::violation::{Violation, require};
 
 /// A page size larger than any partition's row count.
 const ALL: usize = 1_000_000;
 
 /// This seed's settings for out-of-line payloads.
-pub fn apart(seed: u64) -> Apart {
+pub fn apart(seed: u64) -> PayloadThresholds {
     let keep = Duration::from_millis(400);
     match seed % 4 {
-        0 | 3 => Apart { keep, ..Apart::default() },
-        1 => Apart { above_bytes: 8, part_bytes: 9, keep },
-        _ => Apart { above_bytes: 20, part_bytes: 64, keep },
+        0 | 3 => PayloadThresholds { keep, ..PayloadThresholds::default() },
+        1 => PayloadThresholds { above_bytes: 8, part_bytes: 9, keep },
+        _ => PayloadThresholds { above_bytes: 20, part_bytes: 64, keep },
     }
 }
 
 impl World {
     /// Sends an external command to a node, after uploading its large payloads.
-    pub(crate) fn bring(
+    pub(crate) fn upload_and_send(
         &mut self,
         mut at: Micros,
         (to, partition): (usize, PartitionId),
         mut command: Command,
-        asker: Asker,
+        caller: Requester,
     ) {
         let apart = apart(self.setup.seed);
         let request = |command| Box::new(Request::Partition(command));
@@ -45,12 +45,12 @@ impl World {
                     self.marks.reach("part of a payload lost");
                     continue;
                 }
-                let (request, asker) = (request(part.into()), Asker::Peer);
-                self.queue.push(at, SimEvent::Ask { to, partition, request, asker });
+                let (request, caller) = (request(part.into()), Requester::Peer);
+                self.queue.push(at, SimEvent::Ask { to, partition, request, requester: caller });
                 at += self.random.below(MS / 4);
             }
         }
-        self.queue.push(at, SimEvent::Ask { to, partition, request: request(command), asker });
+        self.queue.push(at, SimEvent::Ask { to, partition, request: request(command), requester: caller });
     }
 
     /// Counts unreferenced large payloads on the leaders, and checks that referenced ones are complete. `None` if a
@@ -58,9 +58,9 @@ impl World {
     pub fn idle_payloads(&mut self) -> Result<Option<u64>, Violation> {
         let mut idle = 0;
         for partition in (0..self.setup.partitions).map(PartitionId) {
-            let life = self.leader(partition).and_then(|node| self.life(node));
-            let resident = life.and_then(|life| self.resident(life, partition));
-            let Some(rows) = resident.and_then(|resident| resident.core.whole().ok()) else {
+            let process_id = self.leader(partition).and_then(|node| self.process_id(node));
+            let hosted = process_id.and_then(|process_id| self.hosted_replica(process_id, partition));
+            let Some(rows) = hosted.and_then(|hosted| hosted.core.whole().ok()) else {
                 return Ok(None);
             };
             let payloads = view::payloads(&rows, None, ALL).unwrap_or_default();

@@ -30,7 +30,7 @@ use storage::tables::snapshot;
 use storage::{GroupKey, GroupLog, Record};
 
 use super::payloads;
-use super::queue::{Asker, Micros, ProcessId};
+use super::queue::{Micros, ProcessId, Requester};
 use super::tickers::Ticker;
 use super::webhooks::ModelledSender;
 use crate::checkers::records::Records;
@@ -102,7 +102,7 @@ impl Setup {
 
     /// How many replicas of a partition fit on the nodes not in `gone`. At most one is a witness, which needs two full
     /// replicas.
-    pub fn room_without(&self, gone: &[usize]) -> u64 {
+    pub fn capacity_without(&self, gone: &[usize]) -> u64 {
         let left = (0..).zip(0..self.nodes).map(|(node, _)| node).filter(|node| !gone.contains(node));
         let (witnesses, others): (Vec<_>, Vec<_>) = left.partition(|node| self.is_witness(*node));
         others.len() as u64 + u64::from(!witnesses.is_empty() && others.len() > 1)
@@ -154,9 +154,9 @@ pub struct Job {
 
 /// A pending request.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked {
+pub struct PendingRequest {
     /// The recipient of the reply.
-    pub asker: Asker,
+    pub requester: Requester,
     /// The end of the log when the core received it.
     pub position: u64,
     /// The core's applied index at that time. Membership changes appear only in the log.
@@ -175,7 +175,7 @@ pub struct HostedReplica {
     /// The known node of each replica in the group.
     pub nodes: BTreeMap<u64, NodeId>,
     /// Its detected fault, if any.
-    pub harm: Option<ReplicaFault>,
+    pub fault: Option<ReplicaFault>,
     /// The production partition core.
     pub core: Partition,
     /// Its outputs since it last settled.
@@ -190,12 +190,12 @@ pub struct HostedReplica {
     /// Offered or dispatched work, with its attempt number.
     pub out: BTreeMap<Work, u32>,
     /// Pending requests by ticket.
-    pub askers: BTreeMap<Ticket, Asked>,
+    pub requesters: BTreeMap<Ticket, PendingRequest>,
     next_ticket: u64,
     /// The term in which it was last seen to lead.
     pub led: Option<u64>,
     /// The last term in which its log tail was seen to be unverified.
-    pub doubt: Option<u64>,
+    pub unverified_term: Option<u64>,
     /// The entry at which its rows were last compared with those of others.
     pub compared: Option<LogId>,
     /// Delivers lifecycle events while it leads.
@@ -213,7 +213,7 @@ impl HostedReplica {
         Self {
             replica: replica_spec.replica.0,
             nodes: replica_spec.others.clone(),
-            harm: None,
+            fault: None,
             core,
             outputs: Outputs::default(),
             settling: false,
@@ -222,10 +222,10 @@ impl HostedReplica {
             riding_proof: SyncLevel::Synced,
             given: 0,
             out: BTreeMap::new(),
-            askers: BTreeMap::new(),
+            requesters: BTreeMap::new(),
             next_ticket: 0,
             led: None,
-            doubt: None,
+            unverified_term: None,
             compared: None,
             webhook_sender: None,
             ticker: None,
@@ -267,29 +267,33 @@ impl HostedReplica {
 
     /// Marks the replica as corrupt, even if it still works.
     pub fn damaged(&mut self) {
-        self.harm = self.harm.filter(|harm| *harm == ReplicaFault::Halted).or(Some(ReplicaFault::Damaged));
+        self.fault =
+            self.fault.filter(|fault| *fault == ReplicaFault::Halted).or(Some(ReplicaFault::Damaged));
     }
 
     /// Whether the message would transfer leadership to this replica although it is corrupt.
     pub fn declines(&self, message: &Bytes) -> bool {
-        self.harm == Some(ReplicaFault::Damaged) && replication::is_hand_over(message)
+        self.fault == Some(ReplicaFault::Damaged) && replication::is_hand_over(message)
     }
 
     /// A ticket for the caller.
-    pub fn ticket(&mut self, asker: Asker) -> Ticket {
+    pub fn ticket(&mut self, caller: Requester) -> Ticket {
         self.next_ticket += 1;
         let ticket = Ticket(self.next_ticket);
-        self.askers.insert(ticket, Asked { asker, position: 0, applied: 0, committed: 0, epoch: None });
+        self.requesters.insert(
+            ticket,
+            PendingRequest { requester: caller, position: 0, applied: 0, committed: 0, epoch: None },
+        );
         ticket
     }
 
     /// The core has received the request: its answer may depend on the log up to here.
-    pub fn heard(&mut self, ticket: Ticket, committed: u64) {
+    pub fn on_request_received(&mut self, ticket: Ticket, committed: u64) {
         let (last, applied) = (self.core.group().last().index, self.core.applied().index);
         let epoch = self.core.leads();
-        self.askers.entry(ticket).and_modify(|asked| {
-            (asked.position, asked.applied, asked.committed) = (last, applied, committed);
-            asked.epoch = epoch;
+        self.requesters.entry(ticket).and_modify(|pending| {
+            (pending.position, pending.applied, pending.committed) = (last, applied, committed);
+            pending.epoch = epoch;
         });
     }
 
@@ -339,7 +343,7 @@ pub enum LogWriter {
 #[derive(Debug)]
 pub struct Process {
     /// This process's id.
-    pub life: ProcessId,
+    pub process_id: ProcessId,
     /// The WAL shared by its replicas.
     pub log: Wal,
     /// The state of its WAL thread.
@@ -351,15 +355,15 @@ pub struct Process {
     /// Number of queued jobs that are synced and lack only a durability marker.
     pub written: usize,
     /// Its WAL is idle and has written a durability marker.
-    pub vouched: bool,
+    pub marked_durable: bool,
     /// Its replicas.
-    pub residents: BTreeMap<PartitionId, HostedReplica>,
+    pub replicas: BTreeMap<PartitionId, HostedReplica>,
     /// Recovered logs of replicas that are not open.
     recovered: BTreeMap<GroupKey, GroupLog>,
     /// Corrupt replicas that are not open.
     pub closed: BTreeMap<PartitionId, u64>,
     /// The term and last entry of those replicas, where known.
-    pub suspects: CorruptReplicas,
+    pub corrupt_replicas: CorruptReplicas,
     /// Checks the records that its replicas write.
     pub records: Records,
     /// Its control-plane state.
@@ -399,20 +403,20 @@ impl From<Halt> for StartError {
 }
 
 impl Process {
-    /// Opens everything on the disk. Corrupt replicas are skipped only if `is_harmed`.
+    /// Opens everything on the disk. Corrupt replicas are skipped only if `is_faulty`.
     pub fn start(
-        life: ProcessId,
+        process_id: ProcessId,
         setup: &Setup,
         disk: &SimDisk,
         clock: Arc<SimClock>,
-        is_harmed: bool,
+        is_faulty: bool,
     ) -> Result<Self, StartError> {
         let (mut log, mut recovered) = Wal::open(Arc::new(disk.clone()), Path::new(LOG), log_options())?;
         if !recovered.quarantined.is_empty() {
             let met = meet_damage(&mut log, &mut recovered, setup.nodes > 1);
             met.map_err(|why| StartError::Other(why.to_string()))?;
         }
-        if let Some((group, damage)) = recovered.quarantined.first_key_value().filter(|_| !is_harmed) {
+        if let Some((group, damage)) = recovered.quarantined.first_key_value().filter(|_| !is_faulty) {
             return Err(StartError::Other(format!("{group:?} is quarantined: {damage:?}")));
         }
         for group in take_replaced(&mut recovered) {
@@ -420,18 +424,18 @@ impl Process {
         }
         let agreed = AgreedTime::default();
         let mut process = Self {
-            life,
+            process_id,
             log,
             writer: LogWriter::Idle,
             jobs: Vec::new(),
             refused: BTreeSet::new(),
             written: 0,
-            vouched: false,
-            residents: BTreeMap::new(),
+            marked_durable: false,
+            replicas: BTreeMap::new(),
             records: Records::new(recovered.groups.clone(), setup.limits()),
             recovered: recovered.groups,
             closed: recovered.quarantined.keys().map(|key| (place_of(*key), key.replica)).collect(),
-            suspects: CorruptReplicas::default(),
+            corrupt_replicas: CorruptReplicas::default(),
             control: Control::default(),
             // Without a catalog there are no seed nodes.
             serving: if setup.sites > 0 || setup.is_recovery() {
@@ -444,11 +448,11 @@ impl Process {
             agreed,
             edition: setup.first_edition(),
         };
-        process.suspects.found(&recovered.remains);
+        process.corrupt_replicas.found(&recovered.remains);
         if setup.sites > 0 {
             let Some(replica_spec) = process.catalog_spec() else { return Ok(process) };
             match process.open(setup, disk, CATALOG, &replica_spec) {
-                Err(StartError::Damaged(_)) if is_harmed && !disk.is_halted() => {
+                Err(StartError::Damaged(_)) if is_faulty && !disk.is_halted() => {
                     process.closed.insert(CATALOG, replica_spec.replica.0);
                 }
                 opened => opened?,
@@ -456,7 +460,7 @@ impl Process {
             return Ok(process);
         }
         let replica_spec = ReplicaSpec {
-            replica: ReplicaId(setup.replica_on(node_id(life.node))),
+            replica: ReplicaId(setup.replica_on(node_id(process_id.node))),
             voters: setup.first_voters().map(ReplicaId).collect(),
             others: (1..=setup.nodes).map(NodeId).map(|node| (setup.replica_on(node), node)).collect(),
             may_have_company: false,
@@ -472,7 +476,7 @@ impl Process {
     fn catalog_spec(&self) -> Option<ReplicaSpec> {
         let replica = |key: &GroupKey| (place_of(*key) == CATALOG).then_some(key.replica);
         let known = self.recovered.keys().find_map(replica);
-        let founds = (self.life == ProcessId { node: 0, number: 1 }).then_some(1);
+        let founds = (self.process_id == ProcessId { node: 0, number: 1 }).then_some(1);
         let replica = ReplicaId(known.or(founds)?);
         Some(ReplicaSpec {
             replica,
@@ -508,8 +512,8 @@ impl Process {
         let applied = replication::LogId { term: applied.term, index: applied.index };
         let config = group_config(setup, key, replica_spec.voters.clone());
         let config = Config { may_have_company: replica_spec.may_have_company, ..config };
-        let group = match self.suspects.take(key) {
-            Some(suspect) => Group::open_blank(config, suspect).map_err(Halt::from)?,
+        let group = match self.corrupt_replicas.take(key) {
+            Some(corrupt) => Group::open_wiped(config, corrupt).map_err(Halt::from)?,
             None => open_group(config, log, (&path, applied), founding)?,
         };
         let machine = match partition {
@@ -521,7 +525,7 @@ impl Process {
         let lineage = replica_spec.founded.map_or(Origin::lineage_of(origin), |it| Lineage(it.lineage));
         let parts = Parts { machine, group, tables, lineage, tuning };
         let core = Partition::open(parts)?;
-        self.residents.insert(partition, HostedReplica::new(core, replica_spec));
+        self.replicas.insert(partition, HostedReplica::new(core, replica_spec));
         Ok(())
     }
 
@@ -531,11 +535,11 @@ impl Process {
     }
 
     /// The partition's faulty replica, if any, and its fault.
-    pub fn ailing(&self, partition: PartitionId) -> Option<(GroupKey, ReplicaFault)> {
-        let open = self.residents.get(&partition).and_then(|it| Some((it.replica, it.harm?)));
-        let (replica, harm) =
+    pub fn faulty_replica(&self, partition: PartitionId) -> Option<(GroupKey, ReplicaFault)> {
+        let open = self.replicas.get(&partition).and_then(|it| Some((it.replica, it.fault?)));
+        let (replica, fault) =
             open.or_else(|| Some((*self.closed.get(&partition)?, ReplicaFault::Unopened)))?;
-        Some((key_of(partition, replica), harm))
+        Some((key_of(partition, replica), fault))
     }
 
     /// Removes a replica and its stored data.
@@ -544,7 +548,7 @@ impl Process {
         disk: &SimDisk,
         (partition, replica): (PartitionId, u64),
     ) -> Result<(), storage::Error> {
-        self.residents.remove(&partition);
+        self.replicas.remove(&partition);
         self.closed.remove(&partition);
         self.recovered.remove(&key_of(partition, replica));
         // As in the server, the file is deleted first, and a crash may come in between.
@@ -616,8 +620,9 @@ pub(crate) fn tables_options() -> storage::tables::Options {
 /// everything is replayed from the log.
 fn tuning(setup: &Setup) -> Tuning {
     let is_slow = unstored::has_slow_checkpoints(setup.seed);
-    let (waiting, patience) = (Budget::new(16 << 10), Duration::from_millis(50));
-    let tight = Backpressure { leaders_at: 1, chores_at: 1, followers_at: 2, waiting, patience };
+    let (waiting, delay_max) = (Budget::new(16 << 10), Duration::from_millis(50));
+    let tight =
+        Backpressure { leaders_at: 1, background_at: 1, followers_at: 2, waiting, timeout: delay_max };
     let (checkpoint_bytes, age_ms) = match setup.seed % 4 {
         _ if is_slow => (unstored::AHEAD_BYTES_MAX, 50),
         0 => (4 << 10, 50),

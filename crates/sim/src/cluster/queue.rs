@@ -13,7 +13,7 @@ use partition::dispatch::Work;
 use partition::messages::{Event, Query, Request, Settled, StoreOutput};
 use storage::Tables;
 
-use super::snapshots::Carried;
+use super::snapshots::InFlightSnapshot;
 use super::webhooks::Posted;
 
 /// Microseconds since the run started.
@@ -33,7 +33,7 @@ pub struct ProcessId {
 
 /// The recipient of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Asker {
+pub enum Requester {
     /// A client, by the number of its call.
     Client(u64),
     /// An auxiliary workload, by call number.
@@ -51,16 +51,16 @@ pub enum Asker {
     /// The operator.
     Operator,
     /// A probe that only checks whether there is a reply.
-    Onlooker,
+    Probe,
     /// A task of a backup run, by the number of its call.
     Task(u64),
 }
 
 /// One dispatch attempt of a work item.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HandOut {
+pub struct DeliveryAttempt {
     /// The process of the dispatching leader.
-    pub life: ProcessId,
+    pub process_id: ProcessId,
     /// The partition.
     pub partition: PartitionId,
     /// The work item to dispatch.
@@ -97,7 +97,7 @@ pub enum SimEvent {
         /// The affected partition.
         partition: PartitionId,
         /// The snapshot being delivered.
-        carried: Arc<Carried>,
+        carried: Arc<InFlightSnapshot>,
     },
     /// A message between replicas arrives.
     Message {
@@ -119,25 +119,25 @@ pub enum SimEvent {
         /// The command to propose.
         request: Box<Request>,
         /// The recipient of the reply.
-        asker: Asker,
+        requester: Requester,
     },
     /// A query arrives.
-    Question {
+    Query {
         /// The destination node.
         to: usize,
         /// The target partition.
         partition: PartitionId,
         /// The query to evaluate.
-        question: Box<Query>,
+        query: Box<Query>,
         /// The partition's commit index when the query was issued.
         committed: u64,
         /// The recipient of the result.
-        asker: Asker,
+        requester: Requester,
     },
     /// Steps the webhook sender that started at this time, if it still exists.
     WebhookSender(ProcessId, PartitionId, Micros),
     /// Sends a new leader its desired membership, in runs without a catalog.
-    TellWanted(ProcessId, PartitionId),
+    SendDesiredMembers(ProcessId, PartitionId),
     /// Delivers a webhook response.
     Posted(Posted),
     /// A leader's ticker checks for due schedules.
@@ -145,7 +145,7 @@ pub enum SimEvent {
     /// A node starts a reconciler round.
     Follow(ProcessId),
     /// A node reads the app lease.
-    LookAtLeases(ProcessId),
+    PollLeases(ProcessId),
     /// A node renews its node lease.
     AskForLease(ProcessId),
     /// A node lease request reaches a seed node.
@@ -173,17 +173,17 @@ pub enum SimEvent {
         wall: Duration,
     },
     /// A node receives the response to its call.
-    Told(ProcessId, u64, Box<Settled>),
+    CallReply(ProcessId, u64, Box<Settled>),
     /// A worker takes a work item.
-    HandOut(HandOut),
+    DeliverWork(DeliveryAttempt),
     /// A work item has timed out.
-    Overdue(HandOut),
+    Overdue(DeliveryAttempt),
     /// A client takes its next step.
     Client(usize),
     /// The next round of background traffic.
-    Bustle,
+    BackgroundTraffic,
     /// The next round of auxiliary workloads.
-    Errands,
+    AuxiliaryRound,
     /// A client's call times out.
     Impatient {
         /// The call's number.
@@ -201,30 +201,30 @@ impl SimEvent {
     /// The node whose process handles this event, if any.
     pub fn node(&self) -> Option<usize> {
         match self {
-            Self::Tick(life)
-            | Self::Settle(life, _)
-            | Self::WebhookSender(life, ..)
-            | Self::TellWanted(life, _)
-            | Self::Ticker(life, _)
-            | Self::Follow(life)
-            | Self::LookAtLeases(life)
-            | Self::AskForLease(life)
-            | Self::LeaseGranted { to: life, .. }
-            | Self::Told(life, ..)
-            | Self::Feed(life, ..)
-            | Self::LogWrite(life)
-            | Self::LogDone(life, _)
-            | Self::Stalled(life, _)
-            | Self::LogIdle(life, _)
-            | Self::Store(life, ..) => Some(life.node),
+            Self::Tick(process_id)
+            | Self::Settle(process_id, _)
+            | Self::WebhookSender(process_id, ..)
+            | Self::SendDesiredMembers(process_id, _)
+            | Self::Ticker(process_id, _)
+            | Self::Follow(process_id)
+            | Self::PollLeases(process_id)
+            | Self::AskForLease(process_id)
+            | Self::LeaseGranted { to: process_id, .. }
+            | Self::CallReply(process_id, ..)
+            | Self::Feed(process_id, ..)
+            | Self::LogWrite(process_id)
+            | Self::LogDone(process_id, _)
+            | Self::Stalled(process_id, _)
+            | Self::LogIdle(process_id, _)
+            | Self::Store(process_id, ..) => Some(process_id.node),
             Self::Posted(posted) => Some(posted.node()),
-            Self::HandOut(hand_out) | Self::Overdue(hand_out) => Some(hand_out.life.node),
+            Self::DeliverWork(hand_out) | Self::Overdue(hand_out) => Some(hand_out.process_id.node),
             Self::Message { to, .. } | Self::Rows { to, .. } => Some(to.0),
-            Self::Ask { to, .. } | Self::Question { to, .. } | Self::LeaseAsked { seed: to, .. } => Some(*to),
+            Self::Ask { to, .. } | Self::Query { to, .. } | Self::LeaseAsked { seed: to, .. } => Some(*to),
             Self::Start(_)
             | Self::Client(_)
-            | Self::Bustle
-            | Self::Errands
+            | Self::BackgroundTraffic
+            | Self::AuxiliaryRound
             | Self::Impatient { .. }
             | Self::Fault(_)
             | Self::FaultEnds(_) => None,
@@ -241,13 +241,13 @@ pub struct Queue {
 
 impl Queue {
     /// Schedules an event for time `at`.
-    pub fn push(&mut self, at: Micros, happening: SimEvent) {
+    pub fn push(&mut self, at: Micros, event: SimEvent) {
         self.next += 1;
-        self.waiting.insert((at, self.next), happening);
+        self.waiting.insert((at, self.next), event);
     }
 
     /// Removes and returns the earliest event.
     pub fn pop(&mut self) -> Option<(Micros, SimEvent)> {
-        self.waiting.pop_first().map(|((at, _), happening)| (at, happening))
+        self.waiting.pop_first().map(|((at, _), event)| (at, event))
     }
 }

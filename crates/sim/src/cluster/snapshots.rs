@@ -27,7 +27,7 @@ const INSTALLATION_IOS: u64 = 8;
 
 /// A snapshot in flight.
 #[derive(Debug, Clone)]
-pub struct Carried {
+pub struct InFlightSnapshot {
     applied: Applied,
     totals: Totals,
     pages: Vec<Vec<(Bytes, Bytes)>>,
@@ -36,32 +36,33 @@ pub struct Carried {
 
 impl World {
     /// Sends the snapshots that a leader requests.
-    pub(super) fn carry(
+    pub(super) fn send_snapshots(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         behind: &[u64],
     ) -> Result<(), Violation> {
         let now = self.now;
         for replica in behind {
-            let Some(process) = self.process(life) else { break };
-            let Some(resident) = process.residents.get_mut(&partition) else { break };
-            if resident.carried.get(replica).is_some_and(|last| last + AGAIN > now) {
+            let Some(process) = self.process(process_id) else { break };
+            let Some(hosted) = process.replicas.get_mut(&partition) else { break };
+            if hosted.carried.get(replica).is_some_and(|last| last + AGAIN > now) {
                 continue;
             }
-            resident.carried.insert(*replica, now);
-            let Some(to) = resident.node_of(*replica) else { continue };
+            hosted.carried.insert(*replica, now);
+            let Some(to) = hosted.node_of(*replica) else { continue };
             // A snapshot supersedes the previous one when it starts, even if a corrupt row aborts
             // it.
-            let begun =
-                |leader: &_, index| process.records.on_carried(partition, leader, ReplicaId(*replica), index);
-            let carried = match taken(resident, *replica, begun) {
+            let begun = |leader: &_, index| {
+                process.records.on_snapshot_sent(partition, leader, ReplicaId(*replica), index)
+            };
+            let carried = match taken(hosted, *replica, begun) {
                 Ok(Some(carried)) => Arc::new(carried),
-                Err(why) if why.is_damage() => return self.make_way(life, partition),
+                Err(why) if why.is_damage() => return self.yield_leadership(process_id, partition),
                 // The core detects the failure itself.
                 Ok(None) | Err(_) => continue,
             };
-            for delay in self.network.deliveries(life.node, to) {
+            for delay in self.network.deliveries(process_id.node, to) {
                 let (at, to) = (now + delay + self.random.below(20 * MS), (to, *replica));
                 self.queue.push(at, SimEvent::Rows { to, partition, carried: Arc::clone(&carried) });
             }
@@ -70,29 +71,26 @@ impl World {
     }
 
     /// Delivers a snapshot.
-    pub(super) fn bring_rows(
+    pub(super) fn deliver_snapshot(
         &mut self,
         (to, replica): (usize, u64),
         partition: PartitionId,
-        carried: &Carried,
+        carried: &InFlightSnapshot,
     ) -> Result<(), Violation> {
-        let Some(life) = self.life(to) else { return Ok(()) };
+        let Some(process_id) = self.process_id(to) else { return Ok(()) };
         let Some(machine) = self.nodes.get_mut(to) else { return Ok(()) };
         let disk = machine.disk.clone();
-        let Some(process) = machine.process(life) else { return Ok(()) };
+        let Some(process) = machine.process(process_id) else { return Ok(()) };
         // Another snapshot is staged, or accepted but not yet installed.
-        let is_taken = |resident: &super::process::HostedReplica| {
-            resident.core.is_replaced() || resident.outputs.replaced.is_some()
+        let is_taken = |hosted: &super::process::HostedReplica| {
+            hosted.core.is_replaced() || hosted.outputs.replaced.is_some()
         };
-        if process
-            .residents
-            .get(&partition)
-            .is_none_or(|resident| is_taken(resident) || resident.replica != replica)
+        if process.replicas.get(&partition).is_none_or(|hosted| is_taken(hosted) || hosted.replica != replica)
         {
             return Ok(());
         }
         let written = write(&Arc::new(disk.clone()), partition, carried);
-        self.look_at_disk(to);
+        self.check_disk(to);
         // A snapshot that could not be written is sent again; nothing of this replica has changed.
         let Ok(tables) = written else { return Ok(()) };
         if !self.healed && self.random.chance(150) {
@@ -103,7 +101,7 @@ impl World {
             self.marks.reach("members change while rows are on their way");
         }
         let members = carried.members.clone();
-        self.feed(life, partition, Event::Brought { tables: Arc::new(tables), members })
+        self.feed(process_id, partition, Event::SnapshotStaged { tables: Arc::new(tables), members })
     }
 
     /// Whether the leader's membership now differs from `members`.
@@ -113,32 +111,32 @@ impl World {
     }
 
     /// Replaces the replica's table file with the accepted snapshot.
-    pub(super) fn replace(&mut self, life: ProcessId, partition: PartitionId) {
+    pub(super) fn replace(&mut self, process_id: ProcessId, partition: PartitionId) {
         self.marks.reach("rows of another replica took the place of a log");
-        let Some(machine) = self.nodes.get(life.node) else { return };
+        let Some(machine) = self.nodes.get(process_id.node) else { return };
         if snapshot::adopt(&machine.disk, &tables_path(partition)).is_err() {
             // The next start completes the installation.
-            self.kill(life.node, Restart::PowerCut);
+            self.kill(process_id.node, Restart::PowerCut);
         } else {
-            self.look_at_disk(life.node);
+            self.check_disk(process_id.node);
         }
     }
 }
 
 fn taken(
-    resident: &mut super::process::HostedReplica,
+    hosted: &mut super::process::HostedReplica,
     replica: u64,
     begun: impl FnOnce(&replication::Group, u64),
-) -> Result<Option<Carried>, Halt> {
-    let mut rows = resident.core.rows_for(replica)?;
+) -> Result<Option<InFlightSnapshot>, Halt> {
+    let mut rows = hosted.core.rows_for(replica)?;
     let (applied, totals) = (rows.applied(), rows.totals());
-    begun(resident.core.group(), applied.index);
-    let Some(members) = resident.core.group().members_at(applied.index).cloned() else { return Ok(None) };
+    begun(hosted.core.group(), applied.index);
+    let Some(members) = hosted.core.group().members_at(applied.index).cloned() else { return Ok(None) };
     let mut pages = Vec::new();
     loop {
         let page = rows.page(2 << 10)?;
         if page.is_empty() {
-            return Ok(Some(Carried { applied, totals, pages, members }));
+            return Ok(Some(InFlightSnapshot { applied, totals, pages, members }));
         }
         pages.push(page);
     }
@@ -147,7 +145,7 @@ fn taken(
 fn write(
     disk: &Arc<platform::fault::SimDisk>,
     partition: PartitionId,
-    carried: &Carried,
+    carried: &InFlightSnapshot,
 ) -> Result<Tables, Error> {
     let mut copy = SnapshotWriter::begin(disk.clone(), &tables_path(partition), tables_options())?;
     carried.pages.iter().try_for_each(|page| copy.put(page.clone()))?;

@@ -12,7 +12,7 @@ use partition::messages::{Event, Query, QueryResult, Request, Settled};
 
 use super::World;
 use super::node::EPOCH_SECONDS;
-use super::queue::{Asker, MS, ProcessId, SimEvent};
+use super::queue::{MS, ProcessId, Requester, SimEvent};
 use crate::violation::{Violation, require};
 
 /// Ticks of a schedule, a second apart.
@@ -68,57 +68,58 @@ fn is_in_time(view: &ScheduleView) -> Result<(), Violation> {
 
 impl World {
     /// On a new leader, ensures that the schedule exists and starts the ticker.
-    pub(super) fn begin_ticker(&mut self, life: ProcessId, partition: PartitionId) {
+    pub(super) fn begin_ticker(&mut self, process_id: ProcessId, partition: PartitionId) {
         let request = Box::new(Request::Partition(put(partition)));
         let at = self.soon(50, MS);
-        self.queue.push(at, SimEvent::Ask { to: life.node, partition, request, asker: Asker::Peer });
+        self.queue
+            .push(at, SimEvent::Ask { to: process_id.node, partition, request, requester: Requester::Peer });
         // Start after the schedule exists, or the ticker would find nothing due.
-        self.queue.push(self.now + 5 * MS, SimEvent::Ticker(life, partition));
-        if let Some(resident) = self.resident(life, partition) {
-            resident.ticker = Some(Ticker::Busy);
+        self.queue.push(self.now + 5 * MS, SimEvent::Ticker(process_id, partition));
+        if let Some(hosted) = self.hosted_replica(process_id, partition) {
+            hosted.ticker = Some(Ticker::Busy);
         }
     }
 
     /// Wakes the ticker after a schedule change.
-    pub(super) fn schedule_moved(&mut self, life: ProcessId, partition: PartitionId) {
-        self.wake_ticker(life, partition, MS);
+    pub(super) fn schedule_moved(&mut self, process_id: ProcessId, partition: PartitionId) {
+        self.wake_ticker(process_id, partition, MS);
     }
 
-    fn wake_ticker(&mut self, life: ProcessId, partition: PartitionId, spread: u64) {
+    fn wake_ticker(&mut self, process_id: ProcessId, partition: PartitionId, spread: u64) {
         let at = self.soon(50, spread);
-        let ticker = self.resident(life, partition).and_then(|resident| resident.ticker.as_mut());
+        let ticker = self.hosted_replica(process_id, partition).and_then(|hosted| hosted.ticker.as_mut());
         if let Some(ticker) = ticker.filter(|ticker| **ticker != Ticker::Busy) {
             *ticker = Ticker::Busy;
-            self.queue.push(at, SimEvent::Ticker(life, partition));
+            self.queue.push(at, SimEvent::Ticker(process_id, partition));
         }
     }
 
     /// Queries for due ticks.
-    pub(super) fn ticker(&mut self, life: ProcessId, partition: PartitionId) -> Result<(), Violation> {
-        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let ticket = resident.ticket(Asker::Ticker);
+    pub(super) fn ticker(&mut self, process_id: ProcessId, partition: PartitionId) -> Result<(), Violation> {
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return Ok(()) };
+        let ticket = hosted.ticket(Requester::Ticker);
         self.feed(
-            life,
+            process_id,
             partition,
-            Event::Questioned { question: Query::DueSchedules { after: None, limit: 4 }, ticket },
+            Event::Query { query: Query::DueSchedules { after: None, limit: 4 }, ticket },
         )
     }
 
     /// Handles the reply to the ticker's request, or its failure.
-    pub(super) fn ticker_heard(
+    pub(super) fn on_ticker_reply(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         settled: Settled,
     ) -> Result<(), Violation> {
-        let ticker = self.resident(life, partition).and_then(|resident| resident.ticker.as_mut());
+        let ticker = self.hosted_replica(process_id, partition).and_then(|hosted| hosted.ticker.as_mut());
         let Some(ticker) = ticker else { return Ok(()) };
         *ticker = Ticker::Waits;
         match settled {
             Settled::Answer(Ok(QueryResult::Schedules(due))) => match due.first() {
                 Some(view) => {
                     is_in_time(view)?;
-                    self.tick_or_wait(life, partition, view)
+                    self.tick_or_wait(process_id, partition, view)
                 }
                 None => {
                     *ticker = Ticker::Rests;
@@ -126,7 +127,7 @@ impl World {
                 }
             },
             Settled::Answer(_) | Settled::Reply(_) => {
-                self.wake_ticker(life, partition, 20 * MS);
+                self.wake_ticker(process_id, partition, 20 * MS);
                 Ok(())
             }
         }
@@ -134,47 +135,47 @@ impl World {
 
     fn tick_or_wait(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         view: &ScheduleView,
     ) -> Result<(), Violation> {
         let now = self.now;
-        let Some(node) = self.nodes.get_mut(life.node) else { return Ok(()) };
+        let Some(node) = self.nodes.get_mut(process_id.node) else { return Ok(()) };
         node.catch_up(now);
         let wall = node.time_of_day();
         let Some(command) = plan::fire(view, Previous::Ended(Timestamp::ZERO), wall) else {
-            self.wake_ticker(life, partition, 50 * MS);
+            self.wake_ticker(process_id, partition, 50 * MS);
             return Ok(());
         };
         if self.random.chance(if self.healed { 0 } else { 200 }) {
             self.marks.reach("tick proposed twice");
             let request = Box::new(Request::Partition(Command::FireSchedule(command.clone())));
             let at = self.soon(50, 400 * MS);
-            let to = self.leader(partition).unwrap_or(life.node);
-            self.queue.push(at, SimEvent::Ask { to, partition, request, asker: Asker::Peer });
+            let to = self.leader(partition).unwrap_or(process_id.node);
+            self.queue.push(at, SimEvent::Ask { to, partition, request, requester: Requester::Peer });
         }
-        let Some(resident) = self.resident(life, partition) else { return Ok(()) };
-        let ticket = Some(resident.ticket(Asker::Ticker));
-        if let Some(ticker) = &mut resident.ticker {
+        let Some(hosted) = self.hosted_replica(process_id, partition) else { return Ok(()) };
+        let ticket = Some(hosted.ticket(Requester::Ticker));
+        if let Some(ticker) = &mut hosted.ticker {
             *ticker = Ticker::Busy;
         }
         let request = Request::Partition(Command::FireSchedule(command));
-        self.feed(life, partition, Event::asked(request, ticket))
+        self.feed(process_id, partition, Event::asked(request, ticket))
     }
 
     /// Whether every schedule is over, and each of its runs has had time to arrive.
     pub fn tickers_rest(&self) -> bool {
         (0..self.setup.partitions).map(PartitionId).all(|partition| {
             let node = self.leader(partition).and_then(|at| self.nodes.get(at));
-            let resident = node.and_then(|node| node.process.as_ref()?.residents.get(&partition));
-            let Some(resident) = resident else { return false };
-            let is_committed = resident.core.committed().index == resident.core.group().last().index;
-            is_committed && resident.ticker == Some(Ticker::Rests)
+            let hosted = node.and_then(|node| node.process.as_ref()?.replicas.get(&partition));
+            let Some(hosted) = hosted else { return false };
+            let is_committed = hosted.core.committed().index == hosted.core.group().last().index;
+            is_committed && hosted.ticker == Some(Ticker::Rests)
         })
     }
 
     /// TicksFireOnce: each tick of each schedule was run, once, and not before its time.
-    pub fn look_at_ticks(&mut self) -> Result<(), Violation> {
+    pub fn check_ticks(&mut self) -> Result<(), Violation> {
         for home in (0..self.setup.partitions).map(PartitionId) {
             let name = name(home);
             let Some(view) = self.rows_of(home).and_then(|rows| schedule(&rows, &name).ok().flatten()) else {
@@ -184,12 +185,12 @@ impl World {
             let expected = u64::try_from(TICKS).unwrap_or(0);
             let is_whole = (view.started, view.skipped, view.next) == (expected, 0, None);
             require(is_whole, "TicksFireOnce", || format!("{name} stands at {view:?}"))?;
-            (1..=TICKS).try_for_each(|second| self.look_at_run(&name, at(second)))?;
+            (1..=TICKS).try_for_each(|second| self.check_run(&name, at(second)))?;
         }
         Ok(())
     }
 
-    fn look_at_run(&mut self, name: &str, tick: Timestamp) -> Result<(), Violation> {
+    fn check_run(&mut self, name: &str, tick: Timestamp) -> Result<(), Violation> {
         let text = plan::instance_id(name, tick);
         let Ok(id) = InstanceId::parse(&text) else { return Ok(()) };
         let rows = self.rows_of(id.partition(self.setup.partitions));
@@ -202,7 +203,7 @@ impl World {
     }
 
     fn rows_of(&mut self, partition: PartitionId) -> Option<engine::rows::WorkingSet> {
-        let life = self.leader(partition).and_then(|node| self.life(node))?;
-        self.resident(life, partition)?.core.whole().ok()
+        let process_id = self.leader(partition).and_then(|node| self.process_id(node))?;
+        self.hosted_replica(process_id, partition)?.core.whole().ok()
     }
 }

@@ -10,7 +10,7 @@ use super::group;
 use crate::cluster::process::CATALOG;
 use crate::cluster::queue::{MS, Micros, SimEvent};
 use crate::cluster::{World, WrongClock};
-use crate::faults::whole::{Fault, Left};
+use crate::faults::whole::{Fault, RemainingLinks};
 use crate::violation::Violation;
 
 /// An hour, in milliseconds.
@@ -39,8 +39,8 @@ impl World {
             }
             Fault::CutLinks { left, ms } => {
                 self.marks.reach(match left {
-                    Left::Ring => "links left in a ring",
-                    Left::Bridge { .. } => "halves joined by one node",
+                    RemainingLinks::Ring => "links left in a ring",
+                    RemainingLinks::Bridge { .. } => "halves joined by one node",
                 });
                 self.network.cut_to(left, self.nodes.len());
                 return Some(ms * MS);
@@ -52,7 +52,7 @@ impl World {
             Fault::EndHistory { node, ms } => return self.end_history(node).then_some(ms * MS),
             Fault::LoseNode { node } => self.lose(node),
             Fault::LyingDisk { node, ms } => return self.begin_lying(node).then_some(ms * MS),
-            Fault::Harm(harm) => return self.harm_one(number, harm),
+            Fault::DiskDamage(corruption) => return self.inject_disk_fault(number, corruption),
             Fault::MuteCatalog { ms } => self.catalog_mute_until = self.now + ms * MS,
             Fault::HourOff { node, ahead } => {
                 self.marks.reach("clock an hour off");
@@ -111,12 +111,14 @@ impl World {
     }
 
     /// Ends a fault.
-    pub(crate) fn mend_whole(&mut self, fault: &Fault) {
+    pub(crate) fn heal_cluster_fault(&mut self, fault: &Fault) {
         match *fault {
-            Fault::CutSite { .. } | Fault::CutLinks { .. } | Fault::EndHistory { .. } => self.network.mend(),
+            Fault::CutSite { .. } | Fault::CutLinks { .. } | Fault::EndHistory { .. } => {
+                self.network.heal_links()
+            }
             Fault::Bar { .. } => self.bar(None),
-            Fault::LyingDisk { node, .. } => self.take_away(node),
-            Fault::Harm(_) => self.restart_failed(),
+            Fault::LyingDisk { node, .. } => self.power_off(node),
+            Fault::DiskDamage(_) => self.restart_failed(),
             Fault::Drain { node, .. } => self.drain(node, NodeState::Active),
             Fault::StopLeader { .. }
             | Fault::HandOver { .. }

@@ -26,7 +26,7 @@ pub struct Ending {
     /// A node that is isolated at first, and never receives the request.
     without: usize,
     /// The seed nodes that have confirmed.
-    said: BTreeSet<NodeId>,
+    confirmed_by: BTreeSet<NodeId>,
 }
 
 impl World {
@@ -36,41 +36,43 @@ impl World {
             return false;
         }
         self.network.isolate(without, self.nodes.len());
-        self.ending = Some(Ending { without, said: BTreeSet::new() });
+        self.ending = Some(Ending { without, confirmed_by: BTreeSet::new() });
         true
     }
 
     /// Asks a process for confirmation at its local time `now`. A seed node persists the lineage if it is new.
-    pub(super) fn ask_whether_over(&mut self, life: ProcessId, now: Duration) {
-        let Some(ending) = self.ending.as_mut().filter(|it| it.without != life.node) else { return };
-        let Some(machine) = self.nodes.get_mut(life.node) else { return };
-        let Some(control) = machine.process(life).map(|process| &mut process.control) else { return };
+    pub(super) fn confirm_lineage_ended(&mut self, process_id: ProcessId, now: Duration) {
+        let Some(ending) = self.ending.as_mut().filter(|it| it.without != process_id.node) else { return };
+        let Some(machine) = self.nodes.get_mut(process_id.node) else { return };
+        let Some(control) = machine.process(process_id).map(|process| &mut process.control) else { return };
         let Some(seed) = &mut control.seed else { return };
         if seed.is_over(GROUP, NEXT, now) {
-            if ending.said.insert(node_id(life.node)) {
+            if ending.confirmed_by.insert(node_id(process_id.node)) {
                 self.marks.reach("seed says that a history is over");
             }
-        } else if control.lease.seeds().contains(&node_id(life.node)) && !seed.lineages().knows(GROUP, NEXT) {
+        } else if control.lease.seeds().contains(&node_id(process_id.node))
+            && !seed.lineages().knows(GROUP, NEXT)
+        {
             seed.raise(GROUP, NEXT, now);
             machine.lineages.raise(GROUP, NEXT);
             if !self.healed && self.random.chance(400) {
                 self.marks.reach("seed ends when it has kept that a history is over");
-                self.kill(life.node, Restart::ProcessKilled);
+                self.kill(process_id.node, Restart::ProcessKilled);
             }
         }
     }
 
     /// Checks HistoriesEnd.
-    pub(super) fn look_at_history(&mut self, life: ProcessId, now: Duration) -> Result<(), Violation> {
-        let process = self.nodes.get_mut(life.node).and_then(|machine| machine.process(life));
+    pub(super) fn check_history(&mut self, process_id: ProcessId, now: Duration) -> Result<(), Violation> {
+        let process = self.nodes.get_mut(process_id.node).and_then(|machine| machine.process(process_id));
         let (Some(ending), Some(process)) = (&self.ending, process) else { return Ok(()) };
         let lease = &process.control.lease;
-        let lets = |seed: &&NodeId| !lease.missing(now).any(|missing| missing == **seed);
-        let seed = ending.said.intersection(lease.seeds()).find(lets);
+        let has_granted = |seed: &&NodeId| !lease.missing(now).any(|missing| missing == **seed);
+        let seed = ending.confirmed_by.intersection(lease.seeds()).find(has_granted);
         require(seed.is_none() || lease.lineages().knows(GROUP, NEXT), "HistoriesEnd", || {
             format!(
                 "node {} goes on with a history, and {seed:?} lets it, who says that it is over",
-                life.node
+                process_id.node
             )
         })
     }

@@ -20,7 +20,7 @@ pub(super) struct SimulatedNode<'a> {
 
 impl LocalState for SimulatedNode<'_> {
     fn node_id(&self) -> NodeId {
-        node_id(self.process.life.node)
+        node_id(self.process.process_id.node)
     }
 
     fn stored_hubs(&self) -> BTreeSet<HubId> {
@@ -42,15 +42,19 @@ impl LocalState for SimulatedNode<'_> {
 
     fn may_open(&self, group: Group) -> bool {
         let partition = partition_of(group);
-        !self.process.residents.contains_key(&partition) && !self.process.closed.contains_key(&partition)
+        !self.process.replicas.contains_key(&partition) && !self.process.closed.contains_key(&partition)
     }
 
     fn hosted_replicas(&self) -> Vec<GroupKey> {
-        self.process.residents.iter().map(|(partition, it)| key_of(*partition, it.replica)).collect()
+        self.process.replicas.iter().map(|(partition, it)| key_of(*partition, it.replica)).collect()
     }
 
     fn faulty_replicas(&self) -> Vec<(GroupKey, ReplicaFault)> {
-        self.world.groups().into_iter().filter_map(|partition| self.process.ailing(partition)).collect()
+        self.world
+            .groups()
+            .into_iter()
+            .filter_map(|partition| self.process.faulty_replica(partition))
+            .collect()
     }
 
     /// Space reservations for snapshots are not simulated.
@@ -63,7 +67,7 @@ impl LocalState for SimulatedNode<'_> {
     }
 
     fn leads_catalog(&self) -> bool {
-        self.process.residents.get(&CATALOG).is_some_and(|it| it.core.leads().is_some())
+        self.process.replicas.get(&CATALOG).is_some_and(|it| it.core.leads().is_some())
     }
 
     fn connected_nodes(&self) -> BTreeSet<NodeId> {

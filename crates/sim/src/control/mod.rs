@@ -44,7 +44,7 @@ use storage::GroupKey;
 use self::leases::Raising;
 use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB, node_id};
-use crate::cluster::queue::{Asker, ProcessId, SimEvent};
+use crate::cluster::queue::{ProcessId, Requester, SimEvent};
 use crate::violation::Violation;
 
 /// The control-plane state of one process.
@@ -100,9 +100,9 @@ enum Call {
 
 /// The body of a call.
 #[derive(Debug)]
-enum Asked {
+enum CallBody {
     Request(Request),
-    Question(Query),
+    Query(Query),
 }
 
 /// Converts the simulator's partition id to the server's group id.
@@ -117,10 +117,10 @@ fn partition_of((hub, partition): (HubId, PartitionId)) -> PartitionId {
 
 impl World {
     /// Starts the control loops of a new process.
-    pub(crate) fn begin_control(&mut self, life: ProcessId) {
-        self.queue.push(self.now + 1, SimEvent::Follow(life));
-        self.queue.push(self.now + 1, SimEvent::LookAtLeases(life));
-        self.begin_serving(life);
+    pub(crate) fn begin_control(&mut self, process_id: ProcessId) {
+        self.queue.push(self.now + 1, SimEvent::Follow(process_id));
+        self.queue.push(self.now + 1, SimEvent::PollLeases(process_id));
+        self.begin_serving(process_id);
     }
 
     /// The hub's partitions, and the catalog.
@@ -128,35 +128,37 @@ impl World {
         (0..self.setup.partitions).map(PartitionId).chain([CATALOG]).collect()
     }
 
-    fn control(&mut self, life: ProcessId) -> Option<&mut Control> {
-        self.process(life).map(|process| &mut process.control)
+    fn control(&mut self, process_id: ProcessId) -> Option<&mut Control> {
+        self.process(process_id).map(|process| &mut process.control)
     }
 
     /// Calls a random one of the nodes that consider themselves the partition's leader.
-    fn ask_group(&mut self, life: ProcessId, partition: PartitionId, asked: Asked, call: Call) {
+    fn call_leader(&mut self, process_id: ProcessId, partition: PartitionId, message: CallBody, call: Call) {
         let leaders = self.leaders(partition);
         let chosen = usize::try_from(self.random.below(leaders.len().max(1) as u64)).unwrap_or(0);
         let Some((_, to)) = leaders.get(chosen).copied() else { return };
-        let Some(control) = self.control(life) else { return };
+        let Some(control) = self.control(process_id) else { return };
         control.next += 1;
-        let asker = Asker::Node(life, control.next);
+        let caller = Requester::Node(process_id, control.next);
         control.calls.insert(control.next, call);
         let committed = self.checkers.committed.highest(partition);
-        let Some(delay) = self.network.deliveries(life.node, to).first().copied() else { return };
-        let asked = match asked {
-            Asked::Request(request) => SimEvent::Ask { to, partition, request: Box::new(request), asker },
-            Asked::Question(question) => {
-                SimEvent::Question { to, partition, question: Box::new(question), committed, asker }
+        let Some(delay) = self.network.deliveries(process_id.node, to).first().copied() else { return };
+        let message = match message {
+            CallBody::Request(request) => {
+                SimEvent::Ask { to, partition, request: Box::new(request), requester: caller }
+            }
+            CallBody::Query(query) => {
+                SimEvent::Query { to, partition, query: Box::new(query), committed, requester: caller }
             }
         };
-        self.queue.push(self.now + delay, asked);
+        self.queue.push(self.now + delay, message);
     }
 
     /// Sends a leader's response to the calling node.
-    pub(crate) fn tell_node(
+    pub(crate) fn reply_to_node(
         &mut self,
-        (life, partition): (ProcessId, PartitionId),
-        (asking, call): (ProcessId, u64),
+        (process_id, partition): (ProcessId, PartitionId),
+        (requester, call): (ProcessId, u64),
         settled: Settled,
     ) -> Result<(), Violation> {
         let leases = match &settled {
@@ -169,65 +171,74 @@ impl World {
         };
         leases.iter().try_for_each(|lease| self.checkers.steps.on_lease(lease))?;
         if let Settled::Reply(Ok(Outcome::Partition(engine::partition::effect::Reply::Done))) = &settled
-            && let Some(resident) = self.resident(life, partition)
-            && let Ok(meta) = resident.core.meta()
+            && let Some(hosted) = self.hosted_replica(process_id, partition)
+            && let Ok(meta) = hosted.core.meta()
         {
             self.checkers.grants.on_raised(partition, meta.epoch.lease);
         }
-        if let Some(delay) = self.network.deliveries(life.node, asking.node).first() {
-            self.queue.push(self.now + delay, SimEvent::Told(asking, call, Box::new(settled)));
+        if let Some(delay) = self.network.deliveries(process_id.node, requester.node).first() {
+            self.queue.push(self.now + delay, SimEvent::CallReply(requester, call, Box::new(settled)));
         }
         Ok(())
     }
 
     /// Delivers a response.
-    pub(crate) fn told(&mut self, life: ProcessId, call: u64, settled: Settled) -> Result<(), Violation> {
-        let call = self.control(life).and_then(|control| control.calls.remove(&call));
+    pub(crate) fn on_call_reply(
+        &mut self,
+        process_id: ProcessId,
+        call: u64,
+        settled: Settled,
+    ) -> Result<(), Violation> {
+        let call = self.control(process_id).and_then(|control| control.calls.remove(&call));
         match (call, settled) {
-            (Some(Call::Layout), Settled::Answer(Ok(answer))) => self.layout_told(life, answer),
+            (Some(Call::Layout), Settled::Answer(Ok(answer))) => self.on_layout_reply(process_id, answer),
             (Some(Call::Leases), Settled::Answer(Ok(QueryResult::Leases(leases)))) => {
-                self.leases_told(life, leases)
+                self.on_leases_reply(process_id, leases)
             }
             (Some(Call::Members(query)), Settled::Answer(Ok(QueryResult::Members((members, progress))))) => {
-                self.members_told(life, query, Some((members, progress)))
+                self.on_members_reply(process_id, query, Some((members, progress)))
             }
-            (Some(Call::Members(query)), Settled::Answer(_)) => self.members_told(life, query, None),
+            (Some(Call::Members(query)), Settled::Answer(_)) => {
+                self.on_members_reply(process_id, query, None)
+            }
             (Some(Call::Evict(key)), Settled::Reply(Ok(Outcome::Catalog(reply))))
                 if matches!(*reply, Reply::Placement(_)) =>
             {
-                self.reconcile(life, Event::Repair(RepairEvent::Evicted(key)))
+                self.reconcile(process_id, Event::Repair(RepairEvent::Evicted(key)))
             }
             (Some(Call::Raise(partition)), Settled::Reply(reply)) => {
                 let reply = match reply {
                     Ok(Outcome::Partition(reply)) => Some(reply),
                     Ok(Outcome::Catalog(_)) | Err(_) => None,
                 };
-                self.raised(life, partition, reply.as_ref());
+                self.raised(process_id, partition, reply.as_ref());
                 Ok(())
             }
             (Some(Call::Epoch(partition)), Settled::Answer(Ok(QueryResult::Meta(meta)))) => {
-                self.epoch_told(life, partition, meta.epoch.lease);
+                self.on_epoch_reply(process_id, partition, meta.epoch.lease);
                 Ok(())
             }
-            (Some(Call::Grant), Settled::Reply(Ok(Outcome::Catalog(reply)))) => self.granted(life, &reply),
+            (Some(Call::Grant), Settled::Reply(Ok(Outcome::Catalog(reply)))) => {
+                self.granted(process_id, &reply)
+            }
             (Some(_) | None, _) => Ok(()),
         }
     }
 
     /// Whether this process leads a partition, as far as it knows.
-    fn leads(&mut self, life: ProcessId, partition: PartitionId) -> bool {
-        self.resident(life, partition).is_some_and(|resident| resident.core.leads().is_some())
+    fn leads(&mut self, process_id: ProcessId, partition: PartitionId) -> bool {
+        self.hosted_replica(process_id, partition).is_some_and(|hosted| hosted.core.leads().is_some())
     }
 
     /// The running nodes that `node` can reach in both directions.
-    fn heard_by(&self, node: usize) -> Vec<NodeId> {
-        let is_heard = |other: &usize| {
+    fn reachable_from(&self, node: usize) -> Vec<NodeId> {
+        let is_reachable = |other: &usize| {
             let there = self
                 .nodes
                 .get(*other)
                 .is_some_and(|machine| machine.process.is_some() && machine.paused_until <= self.now);
             *other == node || there && !self.network.is_cut(node, *other)
         };
-        (0..self.nodes.len()).filter(is_heard).map(node_id).collect()
+        (0..self.nodes.len()).filter(is_reachable).map(node_id).collect()
     }
 }

@@ -21,11 +21,11 @@ use super::leases::site;
 use crate::cluster::World;
 use crate::cluster::leases::app;
 use crate::cluster::process::{CATALOG, HUB, Setup, node_id};
-use crate::cluster::queue::{Asker, MS, SimEvent};
+use crate::cluster::queue::{MS, Requester, SimEvent};
 use crate::violation::{Violation, require};
 
 /// How long a cluster may take to come up.
-const PATIENCE: u64 = 20_000 * MS;
+const TIMEOUT: u64 = 20_000 * MS;
 const HUB_NAME: &str = "orders";
 
 impl World {
@@ -49,7 +49,7 @@ impl World {
         self.checkers.grants.on_wanted(self.setup.voters);
         let create = create(&nodes.unwrap_or_default(), &self.setup);
         self.operate(&catalog::Command::CreateHub(create))?;
-        let until = self.now + PATIENCE;
+        let until = self.now + TIMEOUT;
         let is_led = |world: &Self| {
             (0..world.setup.partitions).map(PartitionId).all(|partition| world.leader(partition).is_some())
         };
@@ -59,10 +59,10 @@ impl World {
 
     /// Proposes a catalog command and waits for the reply.
     fn operate(&mut self, command: &catalog::Command) -> Result<(), Violation> {
-        let until = self.now + PATIENCE;
+        let until = self.now + TIMEOUT;
         while self.now < until {
             self.operator = None;
-            self.tell_catalog(command.clone(), Asker::Operator);
+            self.send_to_catalog(command.clone(), Requester::Operator);
             self.run(self.now + 300 * MS, |world| world.operator.is_some())?;
             if let Some(Settled::Reply(Ok(Outcome::Catalog(reply)))) = self.operator.take() {
                 self.trace.line(format_args!("{} {reply:?}", self.now));
@@ -74,16 +74,16 @@ impl World {
         Err(Violation { invariant: "ClusterComesUp", detail: format!("nobody answers {command:?}") })
     }
 
-    fn tell_catalog(&mut self, command: catalog::Command, asker: Asker) {
+    fn send_to_catalog(&mut self, command: catalog::Command, caller: Requester) {
         let Some(to) = self.leader(CATALOG) else { return };
         let (at, request) = (self.soon(50, MS), Box::new(Request::Catalog(command)));
-        self.queue.push(at, SimEvent::Ask { to, partition: CATALOG, request, asker });
+        self.queue.push(at, SimEvent::Ask { to, partition: CATALOG, request, requester: caller });
     }
 
     /// The catalog leader's rows.
     pub(super) fn catalog_rows(&self) -> Option<WorkingSet> {
         let process = self.nodes.get(self.leader(CATALOG)?)?.process.as_ref()?;
-        process.residents.get(&CATALOG)?.core.whole().ok()
+        process.replicas.get(&CATALOG)?.core.whole().ok()
     }
 
     /// The hub's lease, as the catalog has it.
@@ -115,13 +115,13 @@ impl World {
             command: Some(catalog::Command::MoveLease(command)),
             request: Some(RequestId { source: "operator".to_owned(), counter }),
         })));
-        self.ask_for_hand_over();
+        self.request_handover();
     }
 
     /// Resends the last handover to the current catalog leader, like a gateway that got no reply.
-    pub(crate) fn ask_for_hand_over(&mut self) {
+    pub(crate) fn request_handover(&mut self) {
         if let Some(command) = self.hand_over.clone() {
-            self.tell_catalog(command, Asker::Peer);
+            self.send_to_catalog(command, Requester::Peer);
         }
     }
 
@@ -143,7 +143,7 @@ impl World {
         let Some(lease) = self.lease_now().filter(Lease::is_leaving) else { return };
         self.marks.reach("hand-over given up");
         let back = steps::send(&lease, lease.owner.clone(), LeaseCause::GivenUp, 0);
-        self.tell_catalog(catalog::Command::MoveLease(back), Asker::Peer);
+        self.send_to_catalog(catalog::Command::MoveLease(back), Requester::Peer);
     }
 
     /// Excludes a node from the hub's placement and prefers the next one as leader. `None` lifts both.
@@ -153,30 +153,31 @@ impl World {
             (node.map(domain).into_iter().collect(), node.map(|node| domain(node + 1)));
         let policy = PlacementPolicy { required: Vec::new(), invalid, preferred_leader };
         let command = SetPlacementPolicy { name: HUB_NAME.to_owned(), policy };
-        self.tell_catalog(catalog::Command::SetPlacementPolicy(command), Asker::Peer);
+        self.send_to_catalog(catalog::Command::SetPlacementPolicy(command), Requester::Peer);
     }
 
     /// Sets the hub's replica count, limited by the number of nodes.
     pub(super) fn replicate(&mut self, replicas: u64) {
-        self.setup.voters = replicas.min(self.setup.room_without(&[]));
+        self.setup.voters = replicas.min(self.setup.capacity_without(&[]));
         self.marks.reach("another number of replicas wanted");
         self.checkers.grants.on_wanted(self.setup.voters);
         let target = u32::try_from(self.setup.voters).unwrap_or(0);
         let command = SetReplication { name: HUB_NAME.to_owned(), target, ..SetReplication::default() };
-        self.tell_catalog(catalog::Command::SetReplication(command), Asker::Peer);
+        self.send_to_catalog(catalog::Command::SetReplication(command), Requester::Peer);
     }
 
     /// Moves this replica, or any, to another node, like `partition add-replica --instead-of`.
     pub(super) fn move_by_hand(&mut self, partition: PartitionId, replica: Option<u64>) {
         let Some((placement, any)) = self.any_replica(partition) else { return };
         let leaves = replica.unwrap_or(any.replica);
-        let mut free: Vec<_> = (0..self.nodes.len()).filter(|node| self.life(*node).is_some()).collect();
+        let mut free: Vec<_> =
+            (0..self.nodes.len()).filter(|node| self.process_id(*node).is_some()).collect();
         free.retain(|node| placement.replicas.iter().all(|it| it.node != node_id(*node)));
-        let Some(comes) = free.get(self.any_below(free.len())).copied().map(node_id) else { return };
+        let Some(added) = free.get(self.any_below(free.len())).copied().map(node_id) else { return };
         let nodes = placement
             .replicas
             .iter()
-            .map(|it| if it.replica == leaves { comes.0 } else { it.node.0 })
+            .map(|it| if it.replica == leaves { added.0 } else { it.node.0 })
             .collect();
         self.marks.reach("replica moved by hand");
         self.place_by_hand(PlaceReplicas {
@@ -195,14 +196,14 @@ impl World {
             return false;
         };
         self.marks.reach("replica rebuilt by hand");
-        self.checkers.grants.on_given_up(partition);
+        self.checkers.grants.on_evicted(partition);
         self.place_by_hand(step);
         true
     }
 
     fn place_by_hand(&mut self, step: PlaceReplicas) {
         self.trace.line(format_args!("{} a person asks for {step:?}", self.now));
-        self.tell_catalog(catalog::Command::PlaceReplicas(step), Asker::Peer);
+        self.send_to_catalog(catalog::Command::PlaceReplicas(step), Requester::Peer);
     }
 
     /// Picks a replica if the partition has settled. Operators may change no other.
@@ -210,13 +211,13 @@ impl World {
         let placement = catalog::placement(&self.catalog_rows()?, HUB, partition).ok()?;
         let any = *placement.replicas.get(self.any_below(placement.replicas.len()))?;
         let placed = placement.replicas.iter().map(|it| ReplicaId(it.replica)).collect();
-        let leader = self.resident(self.life(self.leader(partition)?)?, partition)?;
+        let leader = self.hosted_replica(self.process_id(self.leader(partition)?)?, partition)?;
         (leader.core.group().members().voters == placed).then_some((placement, any))
     }
 
     /// Drains or resumes a node.
     pub(super) fn drain(&mut self, node: usize, state: NodeState) {
-        self.tell_catalog(set_state(node_id(node), state), Asker::Peer);
+        self.send_to_catalog(set_state(node_id(node), state), Requester::Peer);
     }
 }
 
@@ -245,7 +246,7 @@ impl World {
                 (false, _) => set_state(id, NodeState::Active),
             };
             left = Some(format!("{id} is {state:?}, asked is {command:?}"));
-            self.tell_catalog(command, Asker::Peer);
+            self.send_to_catalog(command, Requester::Peer);
         }
         left
     }
@@ -264,11 +265,12 @@ fn create(nodes: &[NodeView], setup: &Setup) -> CreateHub {
     let policy = PlacementPolicy::ANYWHERE;
     // Some hubs grow from one replica, like those of `outlast dev`, under load and faults.
     let first = if setup.seed % 13 == 6 { 1 } else { target };
-    let wish =
+    let requirements =
         Requirements { survive: Survive::Host, target: first, min: first, one_domain_is_fine: true, policy };
     let mut loads = Loads::new();
     let mut place = |_| {
-        let nodes = placement::place(nodes, &loads, wish, &[]).map(|placed| placed.nodes).unwrap_or_default();
+        let nodes =
+            placement::place(nodes, &loads, requirements, &[]).map(|placed| placed.nodes).unwrap_or_default();
         nodes.iter().for_each(|node| *loads.entry(*node).or_default() += 1);
         Placed { nodes: nodes.into_iter().map(|node| node.0).collect() }
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use control::Layout;
 use control::placer::{has_settled, move_command};
-use engine::catalog::placement::{Move, Why};
+use engine::catalog::placement::{Move, MoveCause};
 use engine::catalog::{self, NodeState, NodeView};
 use engine::id::{NodeId, PartitionId};
 use partition::messages::Request;
@@ -20,12 +20,13 @@ impl World {
     /// Records a group that counts as settled only because a node was lost during its membership change.
     pub(super) fn note_members(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         partition: PartitionId,
         members: Option<&Membership>,
     ) {
-        self.trace.line(format_args!("{} node {} hears of {partition:?}: {members:?}", self.now, life.node));
-        let (Some(control), Some(members)) = (self.control(life), members) else { return };
+        self.trace
+            .line(format_args!("{} node {} hears of {partition:?}: {members:?}", self.now, process_id.node));
+        let (Some(control), Some(members)) = (self.control(process_id), members) else { return };
         let group = group(partition);
         let placed = control.layout.placement(group.0, group.1).into_iter().flat_map(|it| &it.replicas);
         let placed: BTreeSet<ReplicaId> = placed.map(|it| ReplicaId(it.replica)).collect();
@@ -34,11 +35,11 @@ impl World {
         }
     }
 
-    pub(super) fn propose_moves(&mut self, life: ProcessId, moves: &[Move]) -> Result<(), Violation> {
-        let Some(control) = self.control(life) else { return Ok(()) };
+    pub(super) fn propose_moves(&mut self, process_id: ProcessId, moves: &[Move]) -> Result<(), Violation> {
+        let Some(control) = self.control(process_id) else { return Ok(()) };
         let (layout, redirected) = (&control.layout, std::mem::take(&mut control.redirected));
         for step in moves {
-            is_heard(layout, step)?;
+            check_target_reachable(layout, step)?;
             waits_for_people(layout, step)?;
         }
         let next = moves.iter().filter(|step| step.hub == HUB).find_map(|step| coming(layout, step).next());
@@ -50,33 +51,40 @@ impl World {
             if step.hub == HUB {
                 self.checkers.grants.on_moved(step.partition, step.nodes.len());
             }
-            self.trace.line(format_args!("{} node {} asks for {step:?}", self.now, life.node));
-            self.propose(life, catalog::Command::PlaceReplicas(move_command(step)), Call::Change);
+            self.trace.line(format_args!("{} node {} asks for {step:?}", self.now, process_id.node));
+            self.propose(process_id, catalog::Command::PlaceReplicas(move_command(step)), Call::Change);
         }
         Ok(())
     }
 
     /// The partition and node, if a request would add a replica on a node that this catalog leader knows to be
     /// excluded.
-    pub(crate) fn barred_by(&mut self, life: ProcessId, request: &Request) -> Option<(PartitionId, NodeId)> {
-        let Request::Catalog(catalog::Command::PlaceReplicas(asked)) = request else { return None };
-        let rows = self.resident(life, CATALOG).filter(|_| asked.hub == HUB.0)?.core.whole().ok()?;
-        let (hub, partition) = (catalog::list(&rows, None, 1).ok()?.pop()?, PartitionId(asked.partition));
+    pub(crate) fn barred_by(
+        &mut self,
+        process_id: ProcessId,
+        request: &Request,
+    ) -> Option<(PartitionId, NodeId)> {
+        let Request::Catalog(catalog::Command::PlaceReplicas(requested)) = request else { return None };
+        let rows =
+            self.hosted_replica(process_id, CATALOG).filter(|_| requested.hub == HUB.0)?.core.whole().ok()?;
+        let (hub, partition) = (catalog::list(&rows, None, 1).ok()?.pop()?, PartitionId(requested.partition));
         let placed = catalog::placement(&rows, HUB, partition).ok()?.replicas;
         let mut nodes = catalog::nodes(&rows, None, usize::MAX).ok()?;
-        nodes.retain(|node| asked.nodes.contains(&node.id.0) && placed.iter().all(|it| it.node != node.id));
+        nodes.retain(|node| {
+            requested.nodes.contains(&node.id.0) && placed.iter().all(|it| it.node != node.id)
+        });
         let barred = nodes.iter().find(|node| hub.placement.bars(&node.fault_domain).is_some())?;
         self.marks.reach("move asked for to a node that is barred by now");
         Some((partition, barred.id))
     }
 
     /// BarredStaysFree: such a request has changed nothing there.
-    pub(crate) fn look_at_barred(
+    pub(crate) fn check_barred(
         &mut self,
-        life: ProcessId,
+        process_id: ProcessId,
         (partition, node): (PartitionId, NodeId),
     ) -> Result<(), Violation> {
-        let rows = self.resident(life, CATALOG).and_then(|resident| resident.core.whole().ok());
+        let rows = self.hosted_replica(process_id, CATALOG).and_then(|hosted| hosted.core.whole().ok());
         let placed = rows.and_then(|rows| catalog::placement(&rows, HUB, partition).ok());
         let is_free = placed.iter().flat_map(|it| &it.replicas).all(|it| it.node != node);
         require(is_free, "BarredStaysFree", || format!("{placed:?}, and the hub is kept off {node}"))
@@ -108,7 +116,7 @@ fn waits_for_people(layout: &Layout, step: &Move) -> Result<(), Violation> {
     let replaced = left
         .filter_map(|node| layout.node(node))
         .find(is_wanted)
-        .filter(|_| step.why == Why::Leaves && !is_too_many);
+        .filter(|_| step.why == MoveCause::Leaves && !is_too_many);
     let silent = layout.absent.nodes.len();
     require(replaced.is_none() || silent * 2 < layout.nodes.len(), "DisastersWaitForPeople", || {
         format!("{step:?}, and {silent} of {} nodes are silent", layout.nodes.len())
@@ -116,7 +124,7 @@ fn waits_for_people(layout: &Layout, step: &Move) -> Result<(), Violation> {
 }
 
 /// MovesAreHeard: no replica moves to a node known to be unresponsive.
-fn is_heard(layout: &Layout, step: &Move) -> Result<(), Violation> {
+fn check_target_reachable(layout: &Layout, step: &Move) -> Result<(), Violation> {
     let silent = coming(layout, step).find(|node| layout.absent.is_silent(*node));
     require(silent.is_none(), "MovesAreHeard", || format!("{step:?}, and nobody hears {silent:?}"))
 }

@@ -19,7 +19,7 @@ impl World {
     /// Requires a settled cluster that has lost nothing and could replace a node.
     pub(crate) fn put_an_only_replica_back(&mut self) -> Result<(), Violation> {
         let (partition, voters) = (PartitionId(0), self.setup.voters);
-        let is_whole = self.lost.is_empty() && self.liar.is_none() && self.harmed.is_empty();
+        let is_whole = self.lost.is_empty() && self.lying_disk.is_none() && self.faulty_disks.is_empty();
         if !is_whole || voters < 3 || !self.can_replace(&[0]) {
             return Ok(());
         }
@@ -44,27 +44,27 @@ impl World {
         }
         self.replicate(voters);
         settles(self)?;
-        self.start_aside(partition, "a1");
+        self.start_once(partition, "a1");
         self.run(self.soon(50 * MS, 500 * MS), |_| false)?;
         if !self.can_spare_at_rest(node) {
             return Ok(());
         }
         self.marks.reach("only replica put back");
         // To the other nodes, this disk has lost every write since the copy.
-        self.take_away(node);
-        self.liar = Some(node);
+        self.power_off(node);
+        self.lying_disk = Some(node);
         let machine = &mut self.nodes[node];
         (machine.disk, machine.kept) = copy;
         machine.restart = Restart::ProcessKilled;
-        self.bring_liar_back()?;
-        self.keep_apart(node, partition);
+        self.restart_after_lost_syncs()?;
+        self.isolate_from_replicas(node, partition);
         self.run(self.soon(0, APART_MAX), |_| false)?;
-        self.network.mend();
+        self.network.heal_links();
         settles(self)
     }
 
     /// Cuts a node off from those that have a partition, unless one of them leads the catalog.
-    fn keep_apart(&mut self, node: usize, partition: PartitionId) {
+    fn isolate_from_replicas(&mut self, node: usize, partition: PartitionId) {
         let others = self.holders(partition);
         if self.leader(CATALOG).is_some_and(|leader| !others.contains(&leader)) {
             self.marks.reach("older copy hears none who could tell it");

@@ -16,9 +16,9 @@ use crate::violation::{Violation, require};
 
 impl World {
     /// Describes what has not converged yet, if anything.
-    pub fn unsettled(&mut self) -> Option<String> {
+    pub fn unconverged(&mut self) -> Option<String> {
         let Some(layout) = self.layout_now() else { return Some("nobody leads the catalog".to_owned()) };
-        if let Some(why) = self.tidy_up().or_else(|| self.unmended()) {
+        if let Some(why) = self.tidy_up().or_else(|| self.unrepaired()) {
             return Some(why);
         }
         let Some(lease) = self.lease_now().filter(|lease| lease.moving.is_none()) else {
@@ -29,11 +29,11 @@ impl World {
             return Some(format!("replicas are to move: {left:?}"));
         }
         let mut all = (0..self.setup.partitions).map(PartitionId).chain([CATALOG]);
-        all.find_map(|partition| self.unsettled_in(&layout, &lease, partition))
+        all.find_map(|partition| self.unconverged_in(&layout, &lease, partition))
     }
 
     /// ReplicasAreSpread: a partition spans as many sites and racks as the cluster and its replica count allow.
-    pub fn look_at_spread(&self) -> Result<(), Violation> {
+    pub fn check_spread(&self) -> Result<(), Violation> {
         let Some(layout) = self.layout_now() else { return Ok(()) };
         let sites: BTreeSet<_> = layout.nodes.iter().map(|node| &node.site).collect();
         for placement in layout.placements.iter().filter(|placement| placement.hub == HUB) {
@@ -66,11 +66,11 @@ impl World {
         })
     }
 
-    fn unsettled_in(&mut self, layout: &Layout, lease: &Lease, partition: PartitionId) -> Option<String> {
-        let Some(life) = self.leader(partition).and_then(|node| self.life(node)) else {
+    fn unconverged_in(&mut self, layout: &Layout, lease: &Lease, partition: PartitionId) -> Option<String> {
+        let Some(process_id) = self.leader(partition).and_then(|node| self.process_id(node)) else {
             return Some(format!("{partition:?} is not led"));
         };
-        let leader = self.resident(life, partition)?;
+        let leader = self.hosted_replica(process_id, partition)?;
         let committed = leader.core.committed();
         if !has_settled(layout, group(partition), leader.core.group().members()) {
             return Some(format!("{partition:?} has other members: {:?}", leader.core.group().members()));
@@ -89,12 +89,11 @@ impl World {
             .map(|replica| (replica.node.0 - 1, replica.replica, committed))
             .collect();
         // A full witness accepts no more entries until the next write.
-        let is_whole = |resident: &HostedReplica| resident.core.group().takes_commands();
-        let at =
-            |resident: &HostedReplica| if is_whole(resident) { resident.core.committed() } else { committed };
-        let of = |resident: &HostedReplica| (resident.replica, at(resident));
+        let is_whole = |hosted: &HostedReplica| hosted.core.group().takes_commands();
+        let at = |hosted: &HostedReplica| if is_whole(hosted) { hosted.core.committed() } else { committed };
+        let of = |hosted: &HostedReplica| (hosted.replica, at(hosted));
         let here = self.nodes.iter().enumerate().filter_map(|(node, machine)| {
-            let (replica, committed) = of(machine.process.as_ref()?.residents.get(&partition)?);
+            let (replica, committed) = of(machine.process.as_ref()?.replicas.get(&partition)?);
             Some((node as u64, replica, committed))
         });
         let here: BTreeSet<_> = here.collect();

@@ -22,7 +22,8 @@ const MOVES: Micros = 1_000 * MS;
 impl World {
     /// Requires three sites with more than one node each, and no earlier loss.
     pub(crate) fn drain_and_lose_a_site(&mut self) -> Result<(), Violation> {
-        if self.setup.sites < 3 || self.setup.nodes == 3 || !self.lost.is_empty() || self.liar.is_some() {
+        if self.setup.sites < 3 || self.setup.nodes == 3 || !self.lost.is_empty() || self.lying_disk.is_some()
+        {
             return Ok(());
         }
         let hears_all =
@@ -35,13 +36,13 @@ impl World {
         let site = self.random.below(self.setup.sites);
         let lost: Vec<_> = (0..self.nodes.len()).filter(|node| self.setup.site_of(*node) == site).collect();
         let can_spare = lost.iter().all(|node| self.can_spare_at_rest(*node));
-        if can_spare && self.setup.room_without(&lost) >= 3 && self.groups_that_need_a_site().is_empty() {
+        if can_spare && self.setup.capacity_without(&lost) >= 3 && self.groups_that_need_a_site().is_empty() {
             self.marks.reach("site lost for good");
             if !self.can_replace(&lost) {
                 // The operator lowers the replica count, or the lost nodes could not be removed.
                 self.setup.voters = 3;
             }
-            lost.into_iter().for_each(|node| self.take_away(node));
+            lost.into_iter().for_each(|node| self.power_off(node));
         }
         Ok(())
     }
@@ -66,8 +67,8 @@ impl World {
     /// Judged by each group's most advanced replica.
     fn groups_that_need_a_site(&self) -> BTreeSet<PartitionId> {
         let needs_one = |partition: &PartitionId| {
-            let residents = self.nodes.iter().filter_map(|it| it.process.as_ref()?.residents.get(partition));
-            let Some(furthest) = residents.max_by_key(|it| it.core.committed().index) else { return false };
+            let replicas = self.nodes.iter().filter_map(|it| it.process.as_ref()?.replicas.get(partition));
+            let Some(furthest) = replicas.max_by_key(|it| it.core.committed().index) else { return false };
             let site_of = |voter: &ReplicaId| furthest.node_of(voter.0).map(|node| self.setup.site_of(node));
             furthest.core.group().members().halves().any(|half| {
                 let held = |site| half.iter().filter(|voter| site_of(voter) == Some(site)).count();

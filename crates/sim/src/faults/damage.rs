@@ -5,7 +5,7 @@ use engine::id::PartitionId;
 use platform::fault::SimEntropy;
 
 use super::Fault as Any;
-use super::whole::{Fault, Of, VOTERS};
+use super::whole::{ClusterSize, Fault, VOTERS};
 use crate::cluster::process::CATALOG;
 use crate::cluster::queue::{MS, Micros};
 
@@ -22,7 +22,7 @@ pub enum One {
         /// The affected partition.
         partition: u32,
         /// The kind of corruption.
-        rot: Rot,
+        corruption: Corruption,
     },
     /// The operator rebuilds a replica.
     Rebuilt {
@@ -40,7 +40,7 @@ pub enum One {
 
 /// How a row is corrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rot {
+pub enum Corruption {
     /// A bit of any row flips.
     Any,
     /// A bit flips in the middle of a history, which is not read after its orchestration ends.
@@ -65,26 +65,30 @@ pub enum Several {
 
 /// Adds a disk fault on one node to a `plan` that lasts until `end`, unless another node loses
 /// data.
-pub(super) fn of_one(seed: u64, (of, end): (Of, Micros), plan: &[(Micros, Any)]) -> Option<(Micros, Any)> {
+pub(super) fn of_one(
+    seed: u64,
+    (of, end): (ClusterSize, Micros),
+    plan: &[(Micros, Any)],
+) -> Option<(Micros, Any)> {
     let random = SimEntropy::new(seed ^ 0x6861_726d_0000);
     let loses = |fault: &Any| matches!(fault, Any::Whole(Fault::LoseNode { .. } | Fault::LyingDisk { .. }));
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let partition = u32::try_from(random.below(u64::from(of.partitions))).unwrap_or(0);
     let any = if random.chance(300) { CATALOG.0 } else { partition };
-    let harm = match random.below(24) {
+    let corruption = match random.below(24) {
         _ if plan.iter().any(|(_, fault)| loses(fault)) => return None,
         0..3 => One::Log { node },
-        3 | 4 => One::Row { partition: any, rot: Rot::Any },
-        5 => One::Row { partition, rot: Rot::Unread },
-        6 | 7 => One::Row { partition: any, rot: Rot::Sector },
+        3 | 4 => One::Row { partition: any, corruption: Corruption::Any },
+        5 => One::Row { partition, corruption: Corruption::Unread },
+        6 | 7 => One::Row { partition: any, corruption: Corruption::Sector },
         8 | 9 if of.nodes > VOTERS => One::LogFails { node, ms: 2_400 + random.below(500) },
         10..13 => One::Rebuilt { partition },
         _ => return None,
     };
     // Corruption comes while there is work. A log fails late, or other faults would end its process
     // too soon.
-    let from = if matches!(harm, One::LogFails { .. }) { end * 2 / 3 } else { 200 * MS };
-    Some((from + random.below(end / 3), Any::Whole(Fault::Harm(harm))))
+    let from = if matches!(corruption, One::LogFails { .. }) { end * 2 / 3 } else { 200 * MS };
+    Some((from + random.below(end / 3), Any::Whole(Fault::DiskDamage(corruption))))
 }
 
 /// Corruption of several replicas of a partition, once the cluster has settled.

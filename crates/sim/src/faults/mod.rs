@@ -14,7 +14,7 @@ use crate::cluster::queue::{MS, Micros};
 
 /// How a process dies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Death {
+pub enum CrashKind {
     /// At once.
     Now(Restart),
     /// After this many more disk I/Os.
@@ -29,7 +29,7 @@ pub enum Fault {
         /// The affected node.
         node: usize,
         /// How the process dies.
-        death: Death,
+        death: CrashKind,
     },
     /// All nodes lose power at once.
     PowerCut,
@@ -70,7 +70,7 @@ pub enum Fault {
     },
     /// One node is isolated for a while. Then all lose power, a second node's last synced write is corrupted, and the
     /// third restarts late. At most one of the first two voters then has the entries that a quorum acknowledged.
-    RotTail {
+    CorruptTail {
         /// The node whose write is corrupted.
         node: usize,
         /// The isolated node.
@@ -79,7 +79,7 @@ pub enum Fault {
         ms: u64,
     },
     /// All nodes lose power right after a replica next persists a new term, and its last write is corrupted.
-    RotVote,
+    CorruptVote,
     /// A node's links to the others are cut for a while.
     Isolate {
         /// The affected node.
@@ -100,11 +100,11 @@ pub enum Fault {
         ms: u64,
     },
     /// A leader tries to transfer leadership to a temporarily unreachable replica.
-    HandOverInVain {
+    FailedTransfer {
         /// The affected partition.
         partition: u32,
         /// The transfer target's node.
-        heir: usize,
+        transferee: usize,
         /// Milliseconds for which the target is unreachable.
         ms: u64,
     },
@@ -136,14 +136,17 @@ pub fn plan(seed: u64, nodes: usize, partitions: u32, end: Micros) -> Vec<(Micro
     // Another separate stream.
     let random = SimEntropy::new(seed ^ 0x6865_6972_0000);
     if nodes > 1 && random.chance(300) {
-        let heir = usize::try_from(random.below(nodes as u64)).unwrap_or(0);
+        let successor = usize::try_from(random.below(nodes as u64)).unwrap_or(0);
         let partition = u32::try_from(random.below(u64::from(partitions))).unwrap_or(0);
         let ms = 200 + random.below(600);
-        plan.push((20 * MS + random.below(end / 2), Fault::HandOverInVain { partition, heir, ms }));
+        plan.push((
+            20 * MS + random.below(end / 2),
+            Fault::FailedTransfer { partition, transferee: successor, ms },
+        ));
     }
     let random = SimEntropy::new(seed ^ 0x766f_7465_0000);
     if nodes > 1 && random.chance(200) {
-        plan.push((20 * MS + random.below(end / 2), Fault::RotVote));
+        plan.push((20 * MS + random.below(end / 2), Fault::CorruptVote));
     }
     plan.sort_by_key(|(at, _)| *at);
     plan
@@ -153,9 +156,9 @@ fn fault(random: &SimEntropy, nodes: usize, partitions: u32) -> Fault {
     let node = usize::try_from(random.below(nodes as u64)).unwrap_or(0);
     let ms = 20 + random.below(400);
     match random.below(if nodes > 1 { 24 } else { 12 }) {
-        0 | 1 => Fault::Kill { node, death: Death::Now(Restart::ProcessKilled) },
-        2 => Fault::Kill { node, death: Death::Now(Restart::PowerCut) },
-        3..7 => Fault::Kill { node, death: Death::AtIo(random.below(60)) },
+        0 | 1 => Fault::Kill { node, death: CrashKind::Now(Restart::ProcessKilled) },
+        2 => Fault::Kill { node, death: CrashKind::Now(Restart::PowerCut) },
+        3..7 => Fault::Kill { node, death: CrashKind::AtIo(random.below(60)) },
         7 => Fault::PowerCut,
         8 => Fault::FailSync { node },
         9 => Fault::SlowDisk { node, ms: 1 + ms / 4 },
@@ -164,7 +167,7 @@ fn fault(random: &SimEntropy, nodes: usize, partitions: u32) -> Fault {
         12 => Fault::Isolate { node, ms },
         18 | 19 => {
             let other = 1 + usize::try_from(random.below(nodes as u64 - 1)).unwrap_or(0);
-            Fault::RotTail { node, lacks: (node + other) % nodes, ms }
+            Fault::CorruptTail { node, lacks: (node + other) % nodes, ms }
         }
         20.. => {
             // All but one of them, or all: never fewer than two.

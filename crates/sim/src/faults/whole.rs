@@ -4,7 +4,7 @@
 use platform::fault::{Restart, SimEntropy};
 
 use super::damage::{self, One};
-use super::{Death, Fault as Any};
+use super::{CrashKind, Fault as Any};
 use crate::cluster::process::CATALOG;
 use crate::cluster::queue::{MS, Micros};
 
@@ -33,7 +33,7 @@ pub enum Fault {
     /// Most links are cut for a while: no node is isolated, but few reach a quorum.
     CutLinks {
         /// The links that stay up.
-        left: Left,
+        left: RemainingLinks,
         /// Duration in milliseconds.
         ms: u64,
     },
@@ -76,7 +76,7 @@ pub enum Fault {
         ms: u64,
     },
     /// A disk fault on one node.
-    Harm(One),
+    DiskDamage(One),
     /// The catalog's Raft messages are dropped for a while; the nodes stay connected.
     MuteCatalog {
         /// Duration in milliseconds.
@@ -119,7 +119,7 @@ pub enum Fault {
 
 /// The topology that remains when most links are cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Left {
+pub enum RemainingLinks {
     /// Each node reaches only its two neighbours.
     Ring,
     /// Two halves are disconnected, but both reach one node.
@@ -131,7 +131,7 @@ pub enum Left {
 
 /// The size of the cluster for which faults are planned.
 #[derive(Debug, Clone, Copy)]
-pub struct Of {
+pub struct ClusterSize {
     /// The number of nodes.
     pub nodes: usize,
     /// The number of sites.
@@ -141,7 +141,7 @@ pub struct Of {
 }
 
 /// The faults of a run on a whole cluster that lasts until `end`.
-pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
+pub fn plan(seed: u64, of: ClusterSize, end: Micros) -> Vec<(Micros, Any)> {
     let random = SimEntropy::new(seed ^ 0x7768_6f6c_6500);
     let count = 1 + random.below(6);
     let mut plan: Vec<_> =
@@ -194,7 +194,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
         // Its proposals during isolation are overwritten while its disk ignores syncs, and reappear afterwards.
         plan.extend(random.chance(500).then_some((at - 500 * MS, Any::Isolate { node, ms: 500 })));
     }
-    vex_placing(&SimEntropy::new(seed ^ 0x706c_6163_6500), (of, end), &mut plan);
+    add_placement_fault(&SimEntropy::new(seed ^ 0x706c_6163_6500), (of, end), &mut plan);
     plan.extend(damage::of_one(seed, (of, end), &plan));
     let random = SimEntropy::new(seed ^ 0x736c_6f77_0000);
     if random.chance(300) {
@@ -208,7 +208,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
     }
     // A group with fewer replicas tolerates fewer losses.
     let takes_one = |fault: &Any| {
-        matches!(fault, Any::Whole(Fault::LoseNode { .. } | Fault::LyingDisk { .. } | Fault::Harm(_)))
+        matches!(fault, Any::Whole(Fault::LoseNode { .. } | Fault::LyingDisk { .. } | Fault::DiskDamage(_)))
     };
     if random.chance(250) && !plan.iter().any(|(_, fault)| takes_one(fault)) {
         plan.extend(
@@ -221,7 +221,7 @@ pub fn plan(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
 }
 
 /// The faults of a run with a halted catalog: partition leaders crash in turn under client load, plus one other fault.
-pub fn plan_without_catalog(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)> {
+pub fn plan_without_catalog(seed: u64, of: ClusterSize, end: Micros) -> Vec<(Micros, Any)> {
     const STOPS: u64 = 4;
     let random = SimEntropy::new(seed ^ 0x6861_6c74_0000);
     let stop = |number: u64| {
@@ -237,7 +237,7 @@ pub fn plan_without_catalog(seed: u64, of: Of, end: Micros) -> Vec<(Micros, Any)
 
 /// Adds a fault that overrides normal placement: half of the nodes are unresponsive, the hub's policy changes during a
 /// move, or an operator moves replicas. The first needs six nodes, to leave a catalog quorum and a free node.
-fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
+fn add_placement_fault(random: &SimEntropy, (of, end): (ClusterSize, Micros), plan: &mut Vec<(Micros, Any)>) {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let at = 200 * MS + random.below(end / 4);
     if of.nodes >= 2 * VOTERS && of.nodes.is_multiple_of(2) && random.chance(400) {
@@ -252,18 +252,18 @@ fn vex_placing(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Mic
 }
 
 /// Adds a network partition that ignores site boundaries, or makes one node's links flap.
-fn cut_links(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
+fn cut_links(random: &SimEntropy, (of, end): (ClusterSize, Micros), plan: &mut Vec<(Micros, Any)>) {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let (at, ms) = (20 * MS + random.below(end / 2), 300 + random.below(1_500));
     match random.below(10) {
-        0 | 1 => plan.push((at, Any::Whole(Fault::CutLinks { left: Left::Ring, ms }))),
-        2 | 3 => plan.push((at, Any::Whole(Fault::CutLinks { left: Left::Bridge { node }, ms }))),
+        0 | 1 => plan.push((at, Any::Whole(Fault::CutLinks { left: RemainingLinks::Ring, ms }))),
+        2 | 3 => plan.push((at, Any::Whole(Fault::CutLinks { left: RemainingLinks::Bridge { node }, ms }))),
         4 | 5 => plan.extend((0..10).map(|time| (at + time * 100 * MS, Any::Isolate { node, ms: 60 }))),
         _ => {}
     }
 }
 
-fn end_history(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Micros, Any)>) {
+fn end_history(random: &SimEntropy, (of, end): (ClusterSize, Micros), plan: &mut Vec<(Micros, Any)>) {
     if random.chance(120) {
         let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
         let fault = Fault::EndHistory { node, ms: 200 + random.below(800) };
@@ -272,26 +272,26 @@ fn end_history(random: &SimEntropy, (of, end): (Of, Micros), plan: &mut Vec<(Mic
 }
 
 /// One random fault that moves replicas, blocks a disk or crashes a process.
-fn churn(random: &SimEntropy, of: Of) -> Any {
+fn churn(random: &SimEntropy, of: ClusterSize) -> Any {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let partition = u32::try_from(random.below(u64::from(of.partitions))).unwrap_or(0);
     let ms = 100 + random.below(700);
     match random.below(12) {
         0 | 1 => Any::FullDisk { node, ms },
         2 => Any::FailSync { node },
-        3 => Any::Kill { node, death: Death::AtIo(random.below(60)) },
+        3 => Any::Kill { node, death: CrashKind::AtIo(random.below(60)) },
         4..8 => Any::Whole(Fault::Drain { node, ms }),
         _ => Any::Whole(Fault::MoveByHand { partition }),
     }
 }
 
-fn fault(random: &SimEntropy, of: Of) -> Any {
+fn fault(random: &SimEntropy, of: ClusterSize) -> Any {
     let node = usize::try_from(random.below(of.nodes as u64)).unwrap_or(0);
     let partition = u32::try_from(random.below(u64::from(of.partitions))).unwrap_or(0);
     let ms = 50 + random.below(if random.chance(500) { 300 } else { 2_000 });
     match random.below(15) {
-        0 => Any::Kill { node, death: Death::Now(Restart::PowerCut) },
-        1 | 2 => Any::Kill { node, death: Death::AtIo(random.below(60)) },
+        0 => Any::Kill { node, death: CrashKind::Now(Restart::PowerCut) },
+        1 | 2 => Any::Kill { node, death: CrashKind::AtIo(random.below(60)) },
         3 => Any::Whole(Fault::StopLeader { partition, ms }),
         4 => Any::PauseLeader { partition, ms },
         5 => Any::IsolateLeader { partition, ms },

@@ -50,11 +50,11 @@ fn member(cluster: usize) -> Member {
 
 pub(crate) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let run = Arc::new(Run::new(options));
-    let played = run.play();
+    let result = run.play();
     let World { marks, trace, now, .. } = &*run.world();
     let (digest, lines, text) = (trace.digest(), trace.count(), trace.text().to_owned());
     let report = Report { marks: marks.clone(), digest, lines, text, time: *now };
-    match played {
+    match result {
         Ok(()) => Ok(report),
         Err(violation) => Err(Box::new(Failure { violation, at: *now, report })),
     }
@@ -209,9 +209,9 @@ impl Run {
         loop {
             self.pause(SECOND).await;
             let Some(hub) = self.world().clusters[cluster].hub else { continue };
-            let (gate, asked) = (Arc::clone(&self.world().hubs[hub].gate), self.clock.monotonic());
+            let (gate, sent_at) = (Arc::clone(&self.world().hubs[hub].gate), self.clock.monotonic());
             if let Ok(Some(record)) = store.newest().await {
-                gate.observe(&record, asked);
+                gate.observe(&record, sent_at);
             }
         }
     }

@@ -87,7 +87,7 @@ mod tests {
         let back = Record { moving: Some(at(3, 'w')), ..rest };
         let can = |from: &Record<char>, to: &Record<char>, steps| from.can_become(to, steps, &['w', 'e']);
         assert!(can(&rest, &gone, 1) && can(&gone, &there, 1) && can(&gone, &back, 1));
-        assert!(!can(&rest, &there, 1) && can(&rest, &there, 2), "nobody has it at once");
+        assert!(!can(&rest, &there, 1) && can(&rest, &there, 2), "it has no owner at first");
         assert!(!can(&gone, &rest, 9) && !can(&there, &gone, 9), "epochs only rise");
         let taken = Record { granted: at(2, 'w'), moving: None };
         assert!(!can(&gone, &taken, 1), "an epoch has one owner");

@@ -26,7 +26,7 @@ struct World {
     record: Record<Site>,
     partitions: [OwnedEpoch<Site>; PARTITIONS],
     /// Every epoch ever sent to partitions. Each may arrive at any time, repeatedly.
-    told: Vec<OwnedEpoch<Site>>,
+    announced: Vec<OwnedEpoch<Site>>,
     /// Whether each site is connected to the next.
     links: [bool; 3],
     is_restored: bool,
@@ -58,14 +58,14 @@ struct Sites {
 }
 
 impl World {
-    fn hears(&self, one: Site, other: Site) -> bool {
+    fn can_reach(&self, one: Site, other: Site) -> bool {
         let link = |from: Site, to: Site| (from + 1) % 3 == to && self.links[usize::from(from)];
         one == other || link(one, other) || link(other, one)
     }
 
     /// Whether a site reaches a quorum of the replicas and can lead.
     fn leads(&self, site: Site) -> bool {
-        site != NORTH && [WEST, EAST, NORTH].iter().filter(|other| self.hears(site, **other)).count() > 1
+        site != NORTH && [WEST, EAST, NORTH].iter().filter(|other| self.can_reach(site, **other)).count() > 1
     }
 
     fn highest(&self) -> u64 {
@@ -83,9 +83,9 @@ impl World {
     fn step(&self, step: Step<Site>) -> Option<Self> {
         let record = self.record.after(&step)?;
         let mut next = Self { record, ..self.clone() };
-        if let Some(moving) = record.moving.filter(|moving| !self.told.contains(moving)) {
-            next.told.push(moving);
-            next.told.sort_unstable();
+        if let Some(moving) = record.moving.filter(|moving| !self.announced.contains(moving)) {
+            next.announced.push(moving);
+            next.announced.sort_unstable();
         }
         Some(next)
     }
@@ -99,9 +99,9 @@ impl World {
     }
 
     /// The next step of a catalog leader at `leader`, given the record and the reachable sites.
-    fn carry_on(&self, leader: Site) -> Option<Self> {
+    fn advance_move(&self, leader: Site) -> Option<Self> {
         let given = *self.record.given();
-        if !self.hears(leader, given.owner) {
+        if !self.can_reach(leader, given.owner) {
             return self.step(Step::Send(leader));
         }
         if self.is_behind() {
@@ -119,7 +119,7 @@ impl Model for Sites {
 
     fn init_states(&self) -> Vec<World> {
         let partitions = [FIRST.granted; PARTITIONS];
-        vec![World { record: FIRST, partitions, told: Vec::new(), links: [true; 3], is_restored: false }]
+        vec![World { record: FIRST, partitions, announced: Vec::new(), links: [true; 3], is_restored: false }]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
@@ -132,7 +132,7 @@ impl Model for Sites {
         actions.extend(OWNERS.map(Action::FailOver));
         actions.extend([Action::FailBack, Action::GiveUp, Action::Renew, Action::Grant, Action::Restore]);
         let each = |held: &OwnedEpoch<Site>| [0, 1].map(|partition| Action::Raise(partition, *held));
-        actions.extend(world.told.iter().flat_map(each));
+        actions.extend(world.announced.iter().flat_map(each));
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
@@ -144,10 +144,10 @@ impl Model for Sites {
                 Some(next)
             }
             Action::HandOver(to) if record.moving.is_none() => world.step(Step::Send(to)),
-            Action::FailOver(to) if world.leads(to) && !world.hears(to, given.owner) => {
+            Action::FailOver(to) if world.leads(to) && !world.can_reach(to, given.owner) => {
                 world.step(Step::Send(to))
             }
-            Action::FailBack if record.moving.is_none() && world.hears(EAST, WEST) => {
+            Action::FailBack if record.moving.is_none() && world.can_reach(EAST, WEST) => {
                 world.step(Step::Send(WEST))
             }
             Action::GiveUp => world.step(Step::GiveUp),
@@ -187,7 +187,7 @@ impl Model for Sites {
                 OWNERS.into_iter().filter(|leader| world.leads(*leader)).all(|leader| {
                     let mut now = world.clone();
                     for _ in 0..6 {
-                        match now.carry_on(leader) {
+                        match now.advance_move(leader) {
                             Some(next) => now = next,
                             None => break,
                         }
@@ -196,7 +196,7 @@ impl Model for Sites {
                     let has = |partition: &OwnedEpoch<Site>| *partition == granted;
                     now.record.moving.is_none()
                         && now.partitions.iter().all(has)
-                        && now.hears(leader, granted.owner)
+                        && now.can_reach(leader, granted.owner)
                 })
             }),
             Property::sometimes(

@@ -170,7 +170,7 @@ impl<'a> Cluster<'a> {
         let (placement, world) = (self.placement((HUB, partition)), &mut *self.run.world());
         world.wanted.insert(partition, placement.replicas.iter().map(|it| it.replica).collect());
         for process in world.nodes.iter().filter_map(|node| node.process.as_ref()) {
-            world.queue.push(world.now, SimEvent::TellWanted(process.life, partition));
+            world.queue.push(world.now, SimEvent::SendDesiredMembers(process.process_id, partition));
         }
         self.state().placements.insert(partition, placement);
     }
@@ -191,7 +191,10 @@ impl<'a> Cluster<'a> {
 
     /// A node's process. The world restarts every process, but that of a node that is off does nothing.
     pub(super) fn process(&self, node: usize) -> Option<ProcessId> {
-        self.run.world().life(node).filter(|_| matches!(self.fate(node), Fate::Connected | Fate::Isolated))
+        self.run
+            .world()
+            .process_id(node)
+            .filter(|_| matches!(self.fate(node), Fate::Connected | Fate::Isolated))
     }
 
     /// Changes a node's fate, and cuts exactly the links between connected and isolated nodes.
@@ -202,7 +205,7 @@ impl<'a> Cluster<'a> {
         if matches!(fate, Fate::Down | Fate::Dead) {
             world.kill(node, Restart::PowerCut);
         }
-        world.network.mend();
+        world.network.heal_links();
         for isolated in self.nodes(&[Fate::Isolated]) {
             self.nodes(&[Fate::Connected]).into_iter().for_each(|other| world.network.cut(isolated, other));
         }

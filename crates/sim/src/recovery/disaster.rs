@@ -14,7 +14,7 @@ use crate::violation::Violation;
 /// The partition that certainly loses half of its replicas. The others may too.
 const TARGET: PartitionId = PartitionId(0);
 /// How long nodes crash and return after the loss.
-const TROUBLE: Micros = 1_200 * MS;
+const FAULT_PHASE: Micros = 1_200 * MS;
 
 /// Starts orchestrations with children in other partitions, also on isolated leaders.
 pub(super) async fn load(cluster: &Cluster<'_>) -> Result<(), Violation> {
@@ -22,7 +22,7 @@ pub(super) async fn load(cluster: &Cluster<'_>) -> Result<(), Violation> {
     while !run.is_healed() {
         let is_before_loss = cluster.state().faults_until == 0;
         for partition in run.partitions().filter(|_| is_before_loss || cluster.has_faults()) {
-            run.world().start_aside(partition, "s0 t20 s0");
+            run.world().start_once(partition, "s0 t20 s0");
         }
         run.pause(if is_before_loss { 200 * MS } else { 600 * MS }).await;
     }
@@ -44,7 +44,7 @@ pub(super) async fn strike(cluster: &Cluster<'_>) -> Result<(), Violation> {
     let is_stale = random.chance(350);
     let bridges: &[usize] = if random.chance(500) { &SEEDS } else { &[] };
     for node in &lost {
-        cluster.state().members[*node].leasing.lose_touch(is_stale, bridges);
+        cluster.state().members[*node].leasing.disconnect(is_stale, bridges);
     }
     cluster.place(CATALOG_GROUP, &SEEDS)?;
     cluster.sleep(50 * MS + random.below(200 * MS)).await;
@@ -61,21 +61,21 @@ pub(super) async fn strike(cluster: &Cluster<'_>) -> Result<(), Violation> {
         }
         _ => {}
     }
-    run.world().start_aside(TARGET, "d0 d0 s0");
+    run.world().start_once(TARGET, "d0 d0 s0");
     if random.chance(400) {
         change_members(cluster, holders).await?;
     }
     run.pause(4 * MS).await;
     let fate = if random.chance(500) { Fate::Isolated } else { Fate::Down };
     lost.into_iter().for_each(|node| cluster.set_fate(node, fate));
-    cluster.state().faults_until = run.now() + TROUBLE;
+    cluster.state().faults_until = run.now() + FAULT_PHASE;
     Ok(())
 }
 
 /// Cuts off one survivor until the loss. If it leads, it gets a tail that the next leader overwrites elsewhere.
 async fn lag(cluster: &Cluster<'_>, node: usize) {
     let run = cluster.run;
-    run.world().start_aside(TARGET, "d0 d0 s0");
+    run.world().start_once(TARGET, "d0 d0 s0");
     run.pause(4 * MS).await;
     run.world().network.isolate(node, NODES);
     run.pause(500 * MS).await;
@@ -122,7 +122,7 @@ pub(super) fn aftershock(cluster: &Cluster<'_>) {
 /// Brings back up to `count` lost nodes that are not attested dead.
 pub(super) fn reconnect(cluster: &Cluster<'_>, count: usize) {
     for node in cluster.pick(cluster.nodes(&[Fate::Isolated, Fate::Down]), count) {
-        cluster.state().members[node].leasing.lose_touch(false, &[]);
+        cluster.state().members[node].leasing.disconnect(false, &[]);
         cluster.set_fate(node, Fate::Connected);
     }
 }

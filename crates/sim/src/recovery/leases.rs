@@ -7,7 +7,7 @@ use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{Command, PlacementView};
 use engine::id::{NodeId, PartitionId};
 use engine::serving::Lineages;
-use engine::serving::lease::{Heard, Lease};
+use engine::serving::lease::{GrantOutcome, Lease};
 use engine::serving::seed::Seed;
 use partition::messages::Event;
 
@@ -48,7 +48,7 @@ impl Leasing {
         }
     }
 
-    pub(super) fn lose_touch(&mut self, is_stale: bool, bridges: &'static [usize]) {
+    pub(super) fn disconnect(&mut self, is_stale: bool, bridges: &'static [usize]) {
         (self.is_stale, self.bridges) = (is_stale, bridges);
     }
 }
@@ -114,11 +114,11 @@ fn ask(cluster: &Cluster<'_>, process: ProcessId) -> Result<(), Violation> {
         let grant = members[seed].leasing.seed.grant(members[node].leasing.lease.mark());
         let leasing = &mut members[node].leasing;
         match leasing.lease.granted(node_id(seed), (now, now), &grant, Duration::ZERO) {
-            Heard::Until(until) => running.serving.extend(until),
-            Heard::News(news) => {
-                news.iter().for_each(|(group, lineage)| leasing.fences.raise(group, lineage));
-                if running.residents.iter().all(|(id, it)| news.count((HUB, *id), it.core.lineage())) {
-                    leasing.lease.adopt(&news);
+            GrantOutcome::Until(until) => running.serving.extend(until),
+            GrantOutcome::LineagesEnded(newer) => {
+                newer.iter().for_each(|(group, lineage)| leasing.fences.raise(group, lineage));
+                if running.replicas.iter().all(|(id, it)| newer.count((HUB, *id), it.core.lineage())) {
+                    leasing.lease.adopt(&newer);
                 }
             }
         }
@@ -135,7 +135,7 @@ pub(super) fn fence(
     lineages: &Lineages,
     lost: &BTreeSet<NodeId>,
 ) -> Result<bool, Violation> {
-    if !cluster.placement(CATALOG_GROUP).fences().news_in(lineages).is_empty() {
+    if !cluster.placement(CATALOG_GROUP).fences().new_in(lineages).is_empty() {
         cluster.catalog.must_apply(lineages.into())?;
     }
     let mut confirmed = cluster.connected();
@@ -153,8 +153,11 @@ fn fence_holds(cluster: &Cluster<'_>, job: &RecoveryJob) -> Result<(), Violation
         let is_sealed = job.sealed.contains(&node_id(process.node).0);
         for partition in job.partitions.iter().map(|it| PartitionId(it.partition)) {
             let old = job.old_lineage(partition.0);
-            let is_open =
-                cluster.run.world().resident(process, partition).is_some_and(|it| it.core.lineage() == old);
+            let is_open = cluster
+                .run
+                .world()
+                .hosted_replica(process, partition)
+                .is_some_and(|it| it.core.lineage() == old);
             let may_run = is_open || (!is_sealed && lease.lineages().count((HUB, partition), old));
             cluster.run.reach_if("old lineage runs behind the fence", is_open);
             OneLineageAcknowledges.require(!may_run || lease.until() <= now(cluster), || {

@@ -45,8 +45,8 @@ pub(crate) fn play(Options { seed, keep_trace, .. }: Options) -> (Result<(), Vio
     (world.network.lost, world.network.doubled, world.network.late) = (10, 10, 30);
     let run = Run::new(world, random);
     run.store.contents().is_faulty = false;
-    let played = lose_and_recover(&run);
-    (played, run.world.into_inner())
+    let result = lose_and_recover(&run);
+    (result, run.world.into_inner())
 }
 
 fn lose_and_recover(run: &Run) -> Result<(), Violation> {
@@ -65,14 +65,14 @@ fn lose_and_recover(run: &Run) -> Result<(), Violation> {
             tasks.push(Box::pin(async { archiver.await.unwrap_or(Ok(())) }));
         }
     }
-    let story = async {
+    let scenario = async {
         disaster::strike(cluster).await?;
         operator::recover(cluster).await?;
         disaster::end(cluster);
         work_resumes(cluster).await
     };
     let main = async {
-        run.within(DEADLINE, Box::pin(story)).await.ok_or_else(|| {
+        run.within(DEADLINE, Box::pin(scenario)).await.ok_or_else(|| {
             let (jobs, world) = (cluster.jobs(), run.world());
             let channels: Vec<_> = world.checkers.references.iter().map(|it| &it.last().1.channels).collect();
             RecoveryEndsInOneLineage
@@ -81,7 +81,7 @@ fn lose_and_recover(run: &Run) -> Result<(), Violation> {
     };
     run.drive(main, tasks)?;
     founding::sources_are_intact(cluster)?;
-    run.world().look_at_all()
+    run.world().check_all_replicas()
 }
 
 /// New orchestrations finish and every channel drains. If loss was impossible, the earlier ones finish too.
@@ -96,7 +96,7 @@ async fn work_resumes(cluster: &Cluster<'_>) -> Result<(), Violation> {
                 Some(_) => {}
                 None => {
                     filter.prefix = format!("bustle-{}-", run.now());
-                    run.world().start_aside(partition, "s0 s0 s0");
+                    run.world().start_once(partition, "s0 s0 s0");
                 }
             }
             cluster.sleep(80 * MS).await;

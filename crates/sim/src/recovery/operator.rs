@@ -74,7 +74,8 @@ fn evidence(cluster: &Cluster<'_>, partition: PartitionId) -> Option<Vec<Evidenc
     for node in cluster.nodes(&[Fate::Connected]) {
         let process =
             cluster.process(node).filter(|it| cluster.state().members[node].settled == Some(*it))?;
-        let open = cluster.run.world().resident(process, partition).map(|it| it.core.evidence(node_id(node)));
+        let open =
+            cluster.run.world().hosted_replica(process, partition).map(|it| it.core.evidence(node_id(node)));
         replicas.extend(open.or_else(|| cluster.state().members[node].sealed.get(&partition).cloned()));
     }
     Some(replicas)

@@ -67,8 +67,7 @@ impl<'a> Replicas<'a> {
             .leasing
             .fences
             .count((HUB, partition), placement.lineage(Lineage(1)));
-        let (is_open, stored) =
-            self.with(|it| (it.residents.contains_key(&partition), it.held(partition)))?;
+        let (is_open, stored) = self.with(|it| (it.replicas.contains_key(&partition), it.held(partition)))?;
         let stored = stored.or_else(|| self.sealed.borrow().get(&partition).map(|it| it.replica));
         if placement.founded.is_some() && stored.is_some_and(|it| it % WITNESSES_FROM < placement.first[0]) {
             return if cluster.fate(node) == Fate::Connected {
@@ -106,14 +105,13 @@ impl<'a> Replicas<'a> {
         opened.map_err(failed)?;
         let world = &mut *self.cluster.run.world();
         world.opened(self.process, partition)?;
-        world.queue.push(world.now, SimEvent::TellWanted(self.process, partition));
+        world.queue.push(world.now, SimEvent::SendDesiredMembers(self.process, partition));
         world.feed(self.process, partition, Event::OwnedBy(world.lease.clone()))
     }
 
     /// Closes the replica and waits for its pending writes. Returns its id.
     async fn close(&self, partition: PartitionId) -> Result<Option<u64>, Violation> {
-        let open =
-            self.with(|it| it.residents.remove(&partition).map(|it| (it.replica, it.core.tables())))?;
+        let open = self.with(|it| it.replicas.remove(&partition).map(|it| (it.replica, it.core.tables())))?;
         let Some((replica, tables)) = open else { return self.with(|it| it.held(partition)) };
         self.cluster.state().members[self.process.node].settled = None;
         let is_idle =

@@ -17,7 +17,7 @@ pub(super) async fn serve(cluster: &Cluster<'_>, node: usize) -> Result<(), Viol
     loop {
         let process = until(|| cluster.process(node)).await;
         let has_died = || {
-            cluster.run.world().look_at_disk(node);
+            cluster.run.world().check_disk(node);
             cluster.process(node) != Some(process)
         };
         let ended = unless(has_died, Box::pin(follow(cluster, process))).await;

@@ -8,7 +8,7 @@ use engine::id::{InstanceId, PartitionId};
 use engine::partition::command::{Command, StartOrchestration};
 
 use crate::cluster::World;
-use crate::cluster::queue::{Asker, MS, Micros, SimEvent};
+use crate::cluster::queue::{MS, Micros, Requester, SimEvent};
 use crate::program;
 
 /// Shorter than the resend timeout.
@@ -18,14 +18,14 @@ const SEEDS: u64 = 7;
 
 impl World {
     /// Starts background traffic, on some seeds.
-    pub(crate) fn begin_bustle(&mut self) {
+    pub(crate) fn start_background_traffic(&mut self) {
         if self.setup.seed % SEEDS == 2 && self.setup.backup.is_none() {
-            self.queue.push(self.now + EVERY, SimEvent::Bustle);
+            self.queue.push(self.now + EVERY, SimEvent::BackgroundTraffic);
         }
     }
 
     /// Starts an orchestration on each partition that sends to every partition.
-    pub(crate) fn bustle(&mut self) {
+    pub(crate) fn run_background_traffic(&mut self) {
         if self.healed && self.clients.all_ended() {
             return;
         }
@@ -33,15 +33,15 @@ impl World {
         let partitions = || (0..count).map(PartitionId);
         let words: Vec<String> =
             partitions().map(|to| format!("n{}:z", name_in("nobody", to, count))).collect();
-        partitions().for_each(|partition| self.start_aside(partition, &words.join(" ")));
+        partitions().for_each(|partition| self.start_once(partition, &words.join(" ")));
         if self.healed {
             self.marks.reach("work keeps coming in peace");
         }
-        self.queue.push(now + EVERY, SimEvent::Bustle);
+        self.queue.push(now + EVERY, SimEvent::BackgroundTraffic);
     }
 
     /// Asks a partition's leader to start this program, without retries.
-    pub(crate) fn start_aside(&mut self, partition: PartitionId, words: &str) {
+    pub(crate) fn start_once(&mut self, partition: PartitionId, words: &str) {
         let (now, Some(leader)) = (self.now, self.leader(partition)) else { return };
         let start = StartOrchestration {
             instance: name_in(&format!("bustle-{now}"), partition, self.setup.partitions),
@@ -50,13 +50,14 @@ impl World {
             input: Some(program::input(words)),
             ..StartOrchestration::default()
         };
-        self.bring(now, (leader, partition), Command::StartOrchestration(start), Asker::Peer);
+        self.upload_and_send(now, (leader, partition), Command::StartOrchestration(start), Requester::Peer);
     }
 }
 
 /// An instance id with this prefix that maps to `partition`.
 pub(crate) fn name_in(beginning: &str, partition: PartitionId, of: u32) -> String {
     let mut names = (0..u16::MAX).map(|number| format!("{beginning}-{number}"));
-    let is_there = |name: &String| InstanceId::parse(name).is_ok_and(|id| id.partition(of) == partition);
-    names.find(is_there).unwrap_or_default()
+    let is_in_partition =
+        |name: &String| InstanceId::parse(name).is_ok_and(|id| id.partition(of) == partition);
+    names.find(is_in_partition).unwrap_or_default()
 }

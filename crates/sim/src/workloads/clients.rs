@@ -21,13 +21,13 @@ use platform::fault::SimEntropy;
 use super::scripts::{self, ClientOp, Script};
 use crate::cluster::World;
 use crate::cluster::process::Setup;
-use crate::cluster::queue::{Asker, MS, SimEvent};
+use crate::cluster::queue::{MS, Requester, SimEvent};
 use crate::entities::{self, Ledger};
 use crate::program;
 use crate::violation::{Violation, require};
 
 /// The timeout of a client's call.
-const PATIENCE: u64 = 300 * MS;
+const TIMEOUT: u64 = 300 * MS;
 
 /// One client.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub struct Clients {
     /// Whether every second client purges its finished instance.
     purging: bool,
     /// Instances whose cause of failure has been fixed.
-    mended: BTreeSet<String>,
+    fixed: BTreeSet<String>,
 }
 
 impl Clients {
@@ -70,7 +70,7 @@ impl Clients {
             calls: BTreeMap::new(),
             next_call: 0,
             purging: false,
-            mended: BTreeSet::new(),
+            fixed: BTreeSet::new(),
         }
     }
 
@@ -99,9 +99,9 @@ impl Clients {
     }
 
     /// Whether this instance's failure is fixed, because it or its root orchestration was rewound.
-    pub fn is_mended(&self, instance: &str) -> bool {
+    pub fn is_fixed(&self, instance: &str) -> bool {
         let top = instance.split('/').next().unwrap_or(instance);
-        self.mended.contains(top)
+        self.fixed.contains(top)
     }
 
     /// The orchestrations that were purged recursively, once all clients have finished.
@@ -128,12 +128,12 @@ impl Clients {
 
     /// Every client repeats its script with the same request ids, as after a restore.
     pub fn start_over(&mut self) {
-        self.look_again(false);
+        self.recheck(false);
         self.clients.iter_mut().for_each(|client| (client.at, client.tries) = (0, 0));
     }
 
     /// Makes clients read all orchestrations again. With `purging`, every second one is purged.
-    pub fn look_again(&mut self, purging: bool) {
+    pub fn recheck(&mut self, purging: bool) {
         self.purging = purging;
         self.clients.iter_mut().for_each(|client| {
             client.ended = false;
@@ -156,7 +156,7 @@ impl Client {
         match self.script.client_ops.get(self.at) {
             Some((_, client_op)) => client_op.clone(),
             None if purges => ClientOp::Purge,
-            None => ClientOp::Look,
+            None => ClientOp::ReadStatus,
         }
     }
 
@@ -214,13 +214,15 @@ impl Client {
                 instance,
                 request,
             }),
-            ClientOp::Look | ClientOp::AwaitFailure | ClientOp::AwaitEnd | ClientOp::Await(_) => return None,
+            ClientOp::ReadStatus | ClientOp::AwaitFailure | ClientOp::AwaitEnd | ClientOp::Await(_) => {
+                return None;
+            }
         })
     }
 }
 
 /// The status query for an instance or entity.
-fn question_about(id: &str) -> Option<Query> {
+fn status_query(id: &str) -> Option<Query> {
     match EntityId::parse(id) {
         Ok(entity) => Some(Query::Entity { entity, with_state: true }),
         Err(_) => {
@@ -277,13 +279,13 @@ impl World {
             ClientOp::Purge => self.checkers.outcomes.on_purge(&instance),
             ClientOp::Start if client_is_frail => self.checkers.outcomes.on_frail(&instance),
             ClientOp::Restart => self.checkers.outcomes.on_restart(&instance),
-            ClientOp::Rewind => drop(self.clients.mended.insert(instance.clone())),
+            ClientOp::Rewind => drop(self.clients.fixed.insert(instance.clone())),
             ClientOp::Signal(_)
             | ClientOp::Start
             | ClientOp::Raise { .. }
             | ClientOp::Suspend
             | ClientOp::Resume
-            | ClientOp::Look
+            | ClientOp::ReadStatus
             | ClientOp::AwaitFailure
             | ClientOp::AwaitEnd
             | ClientOp::Await(_) => {}
@@ -291,7 +293,7 @@ impl World {
         if tries > 1 {
             self.marks.reach("client call repeated");
         }
-        let anybody = usize::try_from(self.clients.random.below(self.nodes.len() as u64)).unwrap_or(0);
+        let any_node = usize::try_from(self.clients.random.below(self.nodes.len() as u64)).unwrap_or(0);
         // Stale leaders are tried too, and must not answer.
         let leaders = self.leaders(partition);
         let chosen = usize::try_from(self.clients.random.below(leaders.len() as u64)).unwrap_or(0);
@@ -299,10 +301,10 @@ impl World {
             self.marks.reach("client call while two believe to lead");
         }
         let led = leaders.get(chosen).map(|(_, node)| *node);
-        let to = led.filter(|_| !self.clients.random.chance(100)).unwrap_or(anybody);
+        let to = led.filter(|_| !self.clients.random.chance(100)).unwrap_or(any_node);
         self.trace.line(format_args!("{} call {call} to {to}: {instance} {client_op:?}", self.now));
-        self.queue.push(self.now + PATIENCE, SimEvent::Impatient { call, tries });
-        let asker = Asker::Client(call);
+        self.queue.push(self.now + TIMEOUT, SimEvent::Impatient { call, tries });
+        let caller = Requester::Client(call);
         match command {
             Some(command) => {
                 let delay = 50 + self.clients.random.below(MS);
@@ -318,17 +320,17 @@ impl World {
                 }
                 for copy in 0..=u64::from(twice) {
                     let at = self.now + delay + copy * self.clients.random.below(20 * MS);
-                    self.bring(at, (to, partition), command.clone(), asker);
+                    self.upload_and_send(at, (to, partition), command.clone(), caller);
                 }
                 Ok(())
             }
             None => {
-                let Some(question) = question_about(&instance) else { return Ok(()) };
-                let question = Box::new(question);
+                let Some(query) = status_query(&instance) else { return Ok(()) };
+                let query = Box::new(query);
                 let delay = 50 + self.clients.random.below(MS);
                 let committed = self.checkers.committed.highest(partition);
-                let asked = SimEvent::Question { to, partition, question, committed, asker };
-                self.queue.push(self.now + delay, asked);
+                let event = SimEvent::Query { to, partition, query, committed, requester: caller };
+                self.queue.push(self.now + delay, event);
                 Ok(())
             }
         }
@@ -408,7 +410,7 @@ impl World {
             (ClientOp::Suspend, Reply::Done) => self.marks.reach("instance suspended and resumed"),
             (ClientOp::Terminate, Reply::Done) => self.marks.reach("instance terminated"),
             (ClientOp::Rewind, reply) => {
-                self.checkers.outcomes.on_mended(instance);
+                self.checkers.outcomes.on_fixed(instance);
                 if *reply == Reply::Done {
                     self.marks.reach("instance rewound");
                 }

@@ -33,7 +33,7 @@ pub enum ClientOp {
     /// Terminate the instance.
     Terminate,
     /// Read its status.
-    Look,
+    ReadStatus,
     /// Purge it once it has ended.
     Purge,
     /// Poll until it fails or otherwise ends.
@@ -225,13 +225,13 @@ fn script(
     }
     client_ops.insert(
         1 + usize::try_from(random.below(client_ops.len() as u64)).unwrap_or(0),
-        (pause(), ClientOp::Look),
+        (pause(), ClientOp::ReadStatus),
     );
     let scheduled = random
         .chance(150)
         .then(|| Timestamp::new(EPOCH_SECONDS, 0).plus(Duration::from_micros(random.below(400 * MS))));
     let mut words = words.to_vec();
-    lives(random, &mut words, ends_early, &mut client_ops);
+    add_lifecycles(random, &mut words, ends_early, &mut client_ops);
     let program = words.join(" ");
     let expected = program::expected(&program, &events);
     let known_by_execution = name.len().is_multiple_of(2);
@@ -240,14 +240,14 @@ fn script(
 
 /// Adds lifecycle variants: failure and rewind, restart, or termination with descendants that never finish on their
 /// own.
-fn lives(
+fn add_lifecycles(
     random: &SimEntropy,
     words: &mut Vec<String>,
     ends_early: bool,
     client_ops: &mut Vec<(Micros, ClientOp)>,
 ) {
     let pause = || 100 + random.below(20 * MS);
-    let hears = words.iter().any(|word| word.starts_with(['e', 'n']));
+    let awaits_events = words.iter().any(|word| word.starts_with(['e', 'n']));
     // Ledger operations that run again count twice.
     let counts = words.iter().any(|word| word.starts_with(['g', 'k', 'u', 'l', 'y']));
     match random.below(10) {
@@ -258,12 +258,12 @@ fn lives(
         }
         _ if ends_early => {}
         0..2 if !counts => {
-            let frail = if random.chance(500) { "r" } else { program::FRAIL_CHILD };
-            words.push(frail.to_owned());
+            let child_program = if random.chance(500) { "r" } else { program::FRAIL_CHILD };
+            words.push(child_program.to_owned());
             client_ops.push((pause(), ClientOp::AwaitFailure));
             client_ops.push((pause(), ClientOp::Rewind));
         }
-        2..4 if !hears && !counts => {
+        2..4 if !awaits_events && !counts => {
             client_ops.push((pause(), ClientOp::AwaitEnd));
             client_ops.push((pause(), ClientOp::Restart));
         }

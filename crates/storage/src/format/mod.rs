@@ -11,12 +11,12 @@ pub(crate) const VERSION: &str = "outlast node log 1\n";
 
 /// The format file of a directory that requires a cluster version. Programs that predate cluster versions reject it
 /// too.
-pub(crate) fn with_edition(edition: u32) -> String {
-    format!("{}, edition {edition}\n", VERSION.trim_end())
+pub(crate) fn with_edition(cluster_version: u32) -> String {
+    format!("{}, edition {cluster_version}\n", VERSION.trim_end())
 }
 
 /// Whether a later version may have written this format file.
-pub(crate) fn is_of_a_later_version(bytes: &[u8]) -> bool {
+pub(crate) fn is_from_later_version(bytes: &[u8]) -> bool {
     let text = str::from_utf8(bytes)
         .ok()
         .and_then(|text| text.strip_prefix("outlast node log ")?.strip_suffix('\n'));
@@ -29,6 +29,6 @@ pub(crate) fn edition_in(bytes: &[u8]) -> Option<u32> {
     if bytes == VERSION.as_bytes() {
         return Some(0);
     }
-    let edition = str::from_utf8(bytes).ok()?.trim_end().rsplit(' ').next()?.parse().ok()?;
-    (bytes == with_edition(edition).as_bytes()).then_some(edition)
+    let cluster_version = str::from_utf8(bytes).ok()?.trim_end().rsplit(' ').next()?.parse().ok()?;
+    (bytes == with_edition(cluster_version).as_bytes()).then_some(cluster_version)
 }

@@ -254,7 +254,7 @@ pub(crate) struct Entries {
 }
 
 /// A group's live records, copied from a segment that is about to be recycled. Never overrides newer records.
-#[expect(clippy::struct_excessive_bools, reason = "the form on disk")]
+#[expect(clippy::struct_excessive_bools, reason = "the on-disk format")]
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Carried {
     #[prost(bytes = "bytes", optional, tag = "1")]

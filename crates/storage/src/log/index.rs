@@ -108,7 +108,7 @@ impl Group {
                     self.state_bytes = len_u64(state.len()) + 32;
                 }
                 for run in &carried.runs {
-                    self.carry(run.first, &run.entries, at);
+                    self.carry_forward(run.first, &run.entries, at);
                 }
             }
             Some(Fact::Destroyed(_)) | None => {}
@@ -170,7 +170,7 @@ impl Group {
     }
 
     /// Moves entries that are carried forward to another segment.
-    fn carry(&mut self, first: u64, entries: &[bytes::Bytes], at: At) {
+    fn carry_forward(&mut self, first: u64, entries: &[bytes::Bytes], at: At) {
         let next = first + len_u64(entries.len());
         let last = self.head.last;
         let mut later = self.runs.split_off(&next);
@@ -263,13 +263,13 @@ impl Index {
             }
             let head = heads.get(&group).copied().unwrap_or_else(|| known.map(|known| known.head));
             let after = Head::after(head, record).map_err(|why| Error::Refused { group, why })?;
-            let (life, number) = match head {
+            let (incarnation, number) = match head {
                 Some(head) => (head.life, head.number + 1),
                 None if is_over || self.destroyed.contains(&group) => (sequence, 1),
                 None => (0, 1),
             };
-            numbers.push((life, number));
-            heads.insert(group, after.map(|after| Head { life, ..after }));
+            numbers.push((incarnation, number));
+            heads.insert(group, after.map(|after| Head { life: incarnation, ..after }));
         }
         Ok(numbers)
     }

@@ -25,8 +25,8 @@ mod wal;
 
 pub use open::note_edition;
 pub use survey::check_edition;
-pub(crate) use survey::unvouched;
+pub(crate) use survey::unmarked_append;
 pub use types::{
-    Damage, GroupKey, GroupLog, Options, Record, Recovered, Remains, Roster, Tail, TailReport, Usage,
+    Damage, GroupKey, GroupLog, Options, Record, Recovered, Roster, SurvivingTail, Tail, TailReport, Usage,
 };
 pub use wal::Wal;

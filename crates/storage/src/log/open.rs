@@ -55,7 +55,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<
     let damaged_end = found.reading.end.verdict() == Verdict::Quarantine;
     log.continue_in(current.filter(|_| !damaged_end), (oldest, newest), end)?;
     groups.iter_mut().for_each(|(key, group)| group.tail = log.index.tail(key));
-    salvageable.retain(|group, found| log.has_room_for(*group, found));
+    salvageable.retain(|group, found| log.has_capacity_for(*group, found));
     if end == Tail::Cut {
         salvageable.values_mut().for_each(|group| group.tail = Tail::Cut);
     }
@@ -94,9 +94,9 @@ fn check_one_log(dir: &Path, found: &Survey) -> Result<(), Error> {
 
 /// Rejects a truncated newest segment, which would look like the end of the log. Segments are sized before they are
 /// named.
-fn check_length(disk: &dyn Disk, dir: &Path, found: &Survey, said: u64) -> Result<(), Error> {
+fn check_length(disk: &dyn Disk, dir: &Path, found: &Survey, recorded: u64) -> Result<(), Error> {
     let Some(newest) = found.ordinals.last().copied() else { return Ok(()) };
-    let made = said.max(APART);
+    let made = recorded.max(APART);
     let Segment { path: file, size, .. } = segment::open(disk, dir, newest, Mode::Read)?;
     if size >= made {
         return Ok(());
@@ -122,7 +122,7 @@ fn check_presence(dir: &Path, found: &Survey, known: bool) -> Result<(), Error> 
     }
     let used = found.ordinals.len() > 1 || found.frames.len() > 1 || found.closed.sequence > 0;
     if !known && used {
-        let why = format!("the segments beside it hold records; {}", survey::mended_format());
+        let why = format!("the segments beside it hold records; {}", survey::format_repair_advice());
         return Err(Error::Missing { path: survey::format_path(dir), why });
     }
     Ok(())
@@ -304,8 +304,8 @@ fn write_format(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
 }
 
 /// Durably records the minimum cluster version that a program needs to use this directory. The log must be open.
-pub fn note_edition(disk: &dyn Disk, dir: &Path, edition: u32) -> Result<(), Error> {
-    replace(disk, dir, &survey::format_path(dir), with_edition(edition).as_bytes())
+pub fn note_edition(disk: &dyn Disk, dir: &Path, cluster_version: u32) -> Result<(), Error> {
+    replace(disk, dir, &survey::format_path(dir), with_edition(cluster_version).as_bytes())
 }
 
 /// Atomically and durably replaces a small file.

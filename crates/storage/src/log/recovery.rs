@@ -96,12 +96,12 @@ impl Row {
 }
 
 /// Frames of one whole append, in order.
-pub(super) type Whole = Vec<Found>;
+pub(super) type CompleteAppend = Vec<Found>;
 
 /// A valid append or a gap.
 #[derive(Debug)]
 pub(super) enum Step {
-    Append(Whole),
+    Append(CompleteAppend),
     /// Frames with sequences `from..to` are lost; they began at about this position.
     Lost {
         from: u64,
@@ -141,7 +141,7 @@ pub(super) fn read(frames: &[Found], oldest: u64, closed: u64) -> Reading {
 
 struct Walk {
     steps: Vec<Step>,
-    open: Whole,
+    open: CompleteAppend,
     /// Sequence and checksum of the last accepted frame, even if its append is incomplete.
     sequence: u64,
     crc: u32,
@@ -184,17 +184,17 @@ impl Walk {
         let at_start = self.steps.is_empty() && self.open.is_empty();
         if at_start && header.place.is_first() && (frame.ordinal, frame.offset) == (self.ordinal, 0) {
             // The log starts with the oldest segment; anything earlier is obsolete.
-            self.believe(frame);
+            self.accept(frame);
             return true;
         }
         if header.generation != frame.ordinal {
             // Reachable only with the seeded bug.
-            self.believe(frame);
+            self.accept(frame);
             return true;
         }
         let continues = header.sequence == self.sequence + 1 && header.chain == self.crc;
         if continues && header.place.is_first() == self.open.is_empty() {
-            self.believe(frame);
+            self.accept(frame);
             return true;
         }
         if header.sequence <= self.sequence {
@@ -208,12 +208,12 @@ impl Walk {
         }
         if header.place.is_first() {
             self.lose(evidence.expected, header.sequence, row);
-            self.believe(frame);
+            self.accept(frame);
         }
         true
     }
 
-    fn believe(&mut self, frame: &Found) {
+    fn accept(&mut self, frame: &Found) {
         self.sequence = frame.header.sequence;
         self.crc = frame.header.crc;
         self.ordinal = frame.ordinal;

@@ -118,8 +118,8 @@ impl Wal {
             let holding = holdings.remove(key).unwrap_or_default();
             let Some(carried) = carried(group, holding, self.oldest) else { return Ok(None) };
             let fact = Some(Fact::Carried(carried));
-            let (life, number) = (group.head.life, group.head.number + 1);
-            records.push(v1::Record { group: (*key).into(), life, number, fact });
+            let (incarnation, number) = (group.head.life, group.head.number + 1);
+            records.push(v1::Record { group: (*key).into(), life: incarnation, number, fact });
         }
         Ok(Some(records))
     }

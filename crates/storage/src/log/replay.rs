@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::index::{At, Group, Index};
-use super::types::{Damage, GroupKey, GroupLog, Remains, Roster, Tail};
+use super::types::{Damage, GroupKey, GroupLog, Roster, SurvivingTail, Tail};
 use crate::format::v1::{self, Append, Fact, Present};
 use crate::mutants;
 
@@ -36,7 +36,7 @@ struct Ending {
 struct Loss {
     /// The first lost sequence.
     from: u64,
-    in_question: BTreeSet<GroupKey>,
+    possibly_lost: BTreeSet<GroupKey>,
     unlisted: Option<Damage>,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Replay {
     contents: BTreeMap<GroupKey, Content>,
     endings: BTreeMap<GroupKey, Ending>,
     /// Groups that may have lost records at the newest loss.
-    in_question: BTreeMap<GroupKey, Damage>,
+    possibly_lost: BTreeMap<GroupKey, Damage>,
     /// A gap that no roll call has followed.
     unlisted: Option<Damage>,
     /// The newest loss, while no append after it has explained it yet.
@@ -72,7 +72,7 @@ pub(super) struct Outcome {
     pub(super) index: Index,
     pub(super) groups: BTreeMap<GroupKey, GroupLog>,
     pub(super) quarantined: BTreeMap<GroupKey, Damage>,
-    pub(super) remains: BTreeMap<GroupKey, Remains>,
+    pub(super) remains: BTreeMap<GroupKey, SurvivingTail>,
     pub(super) salvageable: BTreeMap<GroupKey, GroupLog>,
     pub(super) roster: Roster,
     pub(super) oldest: Oldest,
@@ -82,12 +82,12 @@ pub(super) struct Outcome {
 impl Replay {
     /// Records a gap that starts at sequence `from`.
     pub(super) fn lose(&mut self, from: u64, damage: &Damage) {
-        let (in_question, unlisted) = (self.in_question.keys().copied().collect(), self.unlisted.take());
-        self.unexplained = Some(Loss { from, in_question, unlisted });
+        let (possibly_lost, unlisted) = (self.possibly_lost.keys().copied().collect(), self.unlisted.take());
+        self.unexplained = Some(Loss { from, possibly_lost, unlisted });
         self.oldest.may_be_later = true;
         for (key, group) in &self.index.groups {
             if group.damage.is_none() {
-                self.in_question.entry(*key).or_insert_with(|| damage.clone());
+                self.possibly_lost.entry(*key).or_insert_with(|| damage.clone());
             }
         }
         self.endings.clear();
@@ -132,8 +132,8 @@ impl Replay {
             self.present(present);
         }
         let is_apart = !mutants::active("explained-loss-clears-earlier-ones");
-        self.in_question
-            .retain(|key, _| touched.contains(key) || (is_apart && loss.in_question.contains(key)));
+        self.possibly_lost
+            .retain(|key, _| touched.contains(key) || (is_apart && loss.possibly_lost.contains(key)));
         self.unlisted = loss.unlisted;
     }
 
@@ -152,8 +152,8 @@ impl Replay {
             self.present(present);
         }
         // A known but unlisted group was destroyed inside the gap, and still counts as affected.
-        self.in_question.retain(|key, _| !listed.contains(key));
-        for (key, damage) in std::mem::take(&mut self.in_question) {
+        self.possibly_lost.retain(|key, _| !listed.contains(key));
+        for (key, damage) in std::mem::take(&mut self.possibly_lost) {
             self.damage(key, damage);
         }
         self.unlisted = None;
@@ -165,7 +165,7 @@ impl Replay {
         let whole = known.is_some_and(|group| group.head.number == present.number)
             && !present.damaged
             && !self.has_missed_beginning(key, present.life);
-        let suspicion = self.in_question.remove(&key);
+        let suspicion = self.possibly_lost.remove(&key);
         if !whole {
             let damage = suspicion.or_else(|| self.unlisted.clone()).unwrap_or_else(|| unproven(key));
             self.damage(key, damage);
@@ -173,10 +173,10 @@ impl Replay {
     }
 
     /// Whether the group was recreated inside the gap, so that its record numbers match only by chance.
-    /// `life` is ignored without a gap, because older versions do not write it.
-    fn has_missed_beginning(&self, key: GroupKey, life: u64) -> bool {
-        self.in_question.contains_key(&key)
-            && self.index.groups.get(&key).is_some_and(|group| group.head.life != life)
+    /// `incarnation` is ignored without a gap, because older versions do not write it.
+    fn has_missed_beginning(&self, key: GroupKey, incarnation: u64) -> bool {
+        self.possibly_lost.contains_key(&key)
+            && self.index.groups.get(&key).is_some_and(|group| group.head.life != incarnation)
     }
 
     fn damage(&mut self, key: GroupKey, damage: Damage) {
@@ -188,7 +188,7 @@ impl Replay {
     fn record(&mut self, record: &v1::Record, at: At) {
         let key = GroupKey::from(record.group);
         if let Some(Fact::Destroyed(_)) = &record.fact {
-            self.in_question.remove(&key);
+            self.possibly_lost.remove(&key);
             self.contents.remove(&key);
             self.endings.remove(&key);
             return self.index.note(record, at);
@@ -201,18 +201,18 @@ impl Replay {
             return self.endings.entry(key).or_default().note(record, at);
         }
         if !follows || (known.is_none() && !opens) {
-            let suspicion = self.in_question.remove(&key).or_else(|| self.unlisted.clone());
+            let suspicion = self.possibly_lost.remove(&key).or_else(|| self.unlisted.clone());
             self.damage(key, suspicion.unwrap_or_else(|| unproven(key)));
             return self.endings.entry(key).or_default().note(record, at);
         }
-        self.in_question.remove(&key);
+        self.possibly_lost.remove(&key);
         self.index.note(record, at);
         self.contents.entry(key).or_default().note(record);
     }
 
     /// Ends the replay and quarantines every group not proven intact.
     pub(super) fn finish(mut self) -> Outcome {
-        for (key, damage) in std::mem::take(&mut self.in_question) {
+        for (key, damage) in std::mem::take(&mut self.possibly_lost) {
             self.damage(key, damage);
         }
         let mut groups = BTreeMap::new();
@@ -264,9 +264,9 @@ impl Ending {
         }
     }
 
-    fn remains(&self) -> Option<Remains> {
+    fn remains(&self) -> Option<SurvivingTail> {
         let (state, (index, entry)) = self.state.clone().zip(self.entry.clone())?;
-        Some(Remains { state, index, entry })
+        Some(SurvivingTail { state, index, entry })
     }
 
     /// The group's log, if it needs no earlier record: its state, its end and all uncompacted entries are

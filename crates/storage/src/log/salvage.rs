@@ -18,7 +18,7 @@ impl Wal {
     pub fn salvage(&mut self, found: &mut Recovered) -> Result<Vec<(GroupKey, Damage)>, Error> {
         let mut salvaged = Vec::new();
         for (group, log) in std::mem::take(&mut found.salvageable) {
-            match self.append_as(group, true, |this| this.anew(group, &log)) {
+            match self.append_as(group, true, |this| this.recreate_group(group, &log)) {
                 Ok(()) => {}
                 Err(Error::Full { .. }) => {
                     found.salvageable.insert(group, log);
@@ -35,14 +35,14 @@ impl Wal {
     }
 
     /// Whether one append can hold a group's whole log plus a roll call.
-    pub(super) fn has_room_for(&self, group: GroupKey, log: &GroupLog) -> bool {
+    pub(super) fn has_capacity_for(&self, group: GroupKey, log: &GroupLog) -> bool {
         let bytes = |append: Append| append.encoded_len() + self.index.roll_call().encoded_len();
         let bytes_max = len_u64(self.options.append_bytes_max);
-        self.anew(group, log).is_ok_and(|append| self.framed_len(bytes(append)) <= bytes_max)
+        self.recreate_group(group, log).is_ok_and(|append| self.framed_len(bytes(append)) <= bytes_max)
     }
 
     /// The append that destroys a group and recreates it from `log`.
-    fn anew(&self, group: GroupKey, log: &GroupLog) -> Result<Append, Error> {
+    fn recreate_group(&self, group: GroupKey, log: &GroupLog) -> Result<Append, Error> {
         let mut append = self.compose(&[Record::Destroyed { group }, Record::Opened { group }])?;
         let carried = Carried {
             state: log.state.clone(),

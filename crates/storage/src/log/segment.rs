@@ -109,9 +109,9 @@ pub(super) fn spare(disk: &dyn Disk, dir: &Path, size: u64) -> Result<Spare, Err
     Ok(Spare { file, size })
 }
 
-fn full(doing: &'static str, path: &Path, bytes: u64) -> impl FnOnce(std::io::Error) -> Error {
+fn full(operation: &'static str, path: &Path, bytes: u64) -> impl FnOnce(std::io::Error) -> Error {
     let path = path.to_owned();
-    move |error| match Error::io(doing, &path)(error) {
+    move |error| match Error::io(operation, &path)(error) {
         Error::Full { path, .. } => Error::Full { path, bytes },
         other => other,
     }

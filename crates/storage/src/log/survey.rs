@@ -10,13 +10,13 @@ use platform::{Disk, Mode};
 use prost::Message as _;
 
 use super::open::len_u64;
-use super::recovery::{self, Reading, Step, Whole};
+use super::recovery::{self, CompleteAppend, Reading, Step};
 use super::scan::{Found, scan};
 use super::segment::{self, Segment};
 use super::types::Damage;
 use crate::error::Error;
 use crate::format::v1::{Append, Closed, HEADER_LEN, Header, Place};
-use crate::format::{VERSION, edition_in, is_of_a_later_version, v1};
+use crate::format::{VERSION, edition_in, is_from_later_version, v1};
 
 /// The contents of a WAL directory.
 pub(super) struct Survey {
@@ -40,32 +40,32 @@ pub(super) fn closed_path(dir: &Path) -> PathBuf {
 
 /// Reads the cluster version recorded in a WAL directory, or 0 if none. Fails if it is above `known`.
 pub fn check_edition(disk: &dyn Disk, dir: &Path, known: u32) -> Result<u32, Error> {
-    let edition = check_format(disk, dir)?.unwrap_or(0);
-    if edition > known {
+    let cluster_version = check_format(disk, dir)?.unwrap_or(0);
+    if cluster_version > known {
         let (found, known) =
-            (format!("cluster version {edition}"), format!("cluster versions up to {known}"));
+            (format!("cluster version {cluster_version}"), format!("cluster versions up to {known}"));
         return Err(Error::Format { path: format_path(dir), found, known });
     }
-    Ok(edition)
+    Ok(cluster_version)
 }
 
 /// Checks that the directory's format is supported, and returns its cluster version; `None` without a format file.
 pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, Error> {
     let path = format_path(dir);
     let Some(bytes) = small_file(disk, &path)? else { return Ok(None) };
-    if let Some(edition) = edition_in(&bytes) {
-        return Ok(Some(edition));
+    if let Some(cluster_version) = edition_in(&bytes) {
+        return Ok(Some(cluster_version));
     }
     let found = String::from_utf8_lossy(&bytes[..bytes.len().min(40)]).trim().to_owned();
-    if !is_of_a_later_version(&bytes) {
-        let why = format!("it contains {found:?}; {}", mended_format());
+    if !is_from_later_version(&bytes) {
+        let why = format!("it contains {found:?}; {}", format_repair_advice());
         return Err(Error::CorruptLog { file: path, offset: 0, why });
     }
     Err(Error::Format { path, found: format!("{found:?}"), known: format!("{:?}", VERSION.trim()) })
 }
 
 /// Repair advice for a corrupt or missing format file. The next start records the cluster version again.
-pub(super) fn mended_format() -> String {
+pub(super) fn format_repair_advice() -> String {
     format!(
         "unless a newer version has used this directory, no data is lost: write the single line {:?} to the \
          file",
@@ -127,7 +127,7 @@ pub(super) fn survey(disk: &dyn Disk, dir: &Path) -> Result<Survey, Error> {
 }
 
 /// File and byte range of the newest append with records, if no durability marker covers it.
-pub(crate) fn unvouched(disk: &dyn Disk, dir: &Path) -> Result<Option<(PathBuf, Range<usize>)>, Error> {
+pub(crate) fn unmarked_append(disk: &dyn Disk, dir: &Path) -> Result<Option<(PathBuf, Range<usize>)>, Error> {
     let found = survey(disk, dir)?;
     let known = found.reading.watermark.max(found.closed.sequence);
     let mut pages = Pages::new(disk, dir);
@@ -186,7 +186,7 @@ impl<'a> Pages<'a> {
     }
 
     /// Decodes an append. Its frames were just verified, so a failure here is a disk fault.
-    pub(super) fn append(&mut self, frames: &Whole) -> Result<Append, Error> {
+    pub(super) fn append(&mut self, frames: &CompleteAppend) -> Result<Append, Error> {
         let mut payload = Vec::new();
         for frame in frames {
             let (segment, bytes) = self.of(frame.ordinal)?;

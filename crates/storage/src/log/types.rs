@@ -110,7 +110,7 @@ impl GroupLog {
 
 /// The end of a quarantined group's log, if it was written after the last gap.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remains {
+pub struct SurvivingTail {
     /// Its newest state.
     pub state: Bytes,
     /// The index of the entry that was written last.
@@ -168,7 +168,7 @@ pub struct Recovered {
     /// The groups that lost records, or cannot be proven not to have.
     pub quarantined: BTreeMap<GroupKey, Damage>,
     /// The end of each quarantined group's log, where known.
-    pub remains: BTreeMap<GroupKey, Remains>,
+    pub remains: BTreeMap<GroupKey, SurvivingTail>,
     /// Quarantined groups that lost only obsolete records, with their logs: see [`super::Wal::salvage`].
     pub salvageable: BTreeMap<GroupKey, GroupLog>,
     /// Every damaged place, whether or not its groups are known.

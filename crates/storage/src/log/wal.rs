@@ -100,7 +100,7 @@ impl Wal {
             match self.prepare_spare() {
                 // A group's records keep their order, so its compaction may be behind its entries.
                 Err(Error::Full { .. }) if self.frees_oldest(&append)? => {}
-                made => made?,
+                created => created?,
             }
         }
         let needed = self.framed_len(append.encoded_len());
@@ -148,7 +148,7 @@ impl Wal {
 
     /// Syncs, then writes and syncs a durability marker, so that corruption of the earlier appends cannot be
     /// mistaken for a torn write.
-    pub fn vouch(&mut self) -> Result<(), Error> {
+    pub fn mark_durable(&mut self) -> Result<(), Error> {
         self.sync()?;
         if self.proven >= self.durable {
             return Ok(());
@@ -271,17 +271,17 @@ impl Wal {
         }
     }
 
-    pub(super) fn poison(&mut self, doing: &str, error: &dyn fmt::Display) -> Error {
-        let why = format!("{doing}: {error}");
+    pub(super) fn poison(&mut self, operation: &str, error: &dyn fmt::Display) -> Error {
+        let why = format!("{operation}: {error}");
         self.poison.get_or_insert_with(|| why.clone());
         Error::Poisoned { why }
     }
 
     /// Poisons the log on any error except `Full`.
-    pub(super) fn fatal<T>(&mut self, doing: &str, outcome: Result<T, Error>) -> Result<T, Error> {
+    pub(super) fn fatal<T>(&mut self, operation: &str, outcome: Result<T, Error>) -> Result<T, Error> {
         outcome.map_err(|error| match error {
             Error::Full { .. } => error,
-            other => self.poison(doing, &other),
+            other => self.poison(operation, &other),
         })
     }
 
@@ -294,8 +294,8 @@ impl Wal {
     }
 
     fn prepare_spare(&mut self) -> Result<(), Error> {
-        let made = segment::spare(&*self.disk, &self.dir, self.options.segment_bytes);
-        self.spare = Some(self.fatal("create a spare segment", made)?);
+        let created = segment::spare(&*self.disk, &self.dir, self.options.segment_bytes);
+        self.spare = Some(self.fatal("create a spare segment", created)?);
         Ok(())
     }
 
@@ -358,8 +358,8 @@ impl Wal {
             return Err(error);
         }
         self.fatal("grow a segment", grown)?;
-        let made = spare.become_segment(&*self.disk, &self.dir, ordinal);
-        let segment = made.map_err(|error| self.poison("rename a segment", &error))?;
+        let created = spare.become_segment(&*self.disk, &self.dir, ordinal);
+        let segment = created.map_err(|error| self.poison("rename a segment", &error))?;
         self.current = Some(segment);
         self.put(&self.opening())
     }
@@ -437,7 +437,7 @@ fn adds_entries(record: &Record) -> bool {
     matches!(record, Record::Entries { entries, .. } if !entries.is_empty())
 }
 
-fn on_disk(record: &Record, (life, number): (u64, u64)) -> v1::Record {
+fn on_disk(record: &Record, (incarnation, number): (u64, u64)) -> v1::Record {
     let fact = match record {
         Record::Opened { .. } => Fact::Opened(v1::Empty {}),
         Record::Entries { first, entries, .. } => {
@@ -448,5 +448,5 @@ fn on_disk(record: &Record, (life, number): (u64, u64)) -> v1::Record {
         Record::Sealed { .. } => Fact::Sealed(v1::Empty {}),
         Record::Destroyed { .. } => Fact::Destroyed(v1::Empty {}),
     };
-    v1::Record { group: record.group().into(), life, number, fact: Some(fact) }
+    v1::Record { group: record.group().into(), life: incarnation, number, fact: Some(fact) }
 }

@@ -23,7 +23,7 @@ pub(super) struct Backend {
     /// The error from the first read that hit a bad sector.
     pub(super) bad_sector: Arc<OnceLock<String>>,
     /// Counts invalidations of the open file. Locked while redb uses the file.
-    given_up: Arc<RwLock<u64>>,
+    invalidations: Arc<RwLock<u64>>,
     /// The count when this handle was created. The handle is invalid once they differ.
     made_at: u64,
 }
@@ -32,7 +32,7 @@ impl Backend {
     /// `is_draft`: nothing is durable before [`Self::finish_draft`], whatever redb asks for.
     pub(super) fn new(path: PathBuf, file: Arc<dyn File>, is_draft: bool) -> Self {
         let (syncs, bad_sector, is_draft) = (Arc::default(), Arc::default(), Arc::new(is_draft.into()));
-        Self { path, file, syncs, is_draft, bad_sector, given_up: Arc::default(), made_at: 0 }
+        Self { path, file, syncs, is_draft, bad_sector, invalidations: Arc::default(), made_at: 0 }
     }
 
     /// Syncs all writes, and stops ignoring sync requests.
@@ -43,13 +43,13 @@ impl Backend {
 
     /// A valid handle with which redb can reopen the file.
     pub(super) fn again(&self) -> Self {
-        let made_at = *self.given_up.read().unwrap_or_else(PoisonError::into_inner);
+        let made_at = *self.invalidations.read().unwrap_or_else(PoisonError::into_inner);
         Self { made_at, ..self.clone() }
     }
 
     /// Invalidates current users of the file, whose pages are about to be reused.
     pub(super) fn give_up(&self) {
-        *self.given_up.write().unwrap_or_else(PoisonError::into_inner) += 1;
+        *self.invalidations.write().unwrap_or_else(PoisonError::into_inner) += 1;
     }
 
     /// Whether either end of the file is readable. If neither is, the disk is unavailable rather than the file corrupt:
@@ -60,9 +60,9 @@ impl Backend {
     }
 
     fn in_use(&self) -> io::Result<RwLockReadGuard<'_, u64>> {
-        let given_up = self.given_up.read().unwrap_or_else(PoisonError::into_inner);
-        let is_over = *given_up != self.made_at;
-        if is_over { Err(io::Error::other("the file was reopened")) } else { Ok(given_up) }
+        let is_closed = self.invalidations.read().unwrap_or_else(PoisonError::into_inner);
+        let is_over = *is_closed != self.made_at;
+        if is_over { Err(io::Error::other("the file was reopened")) } else { Ok(is_closed) }
     }
 }
 

@@ -105,14 +105,14 @@ mod tests {
         let pairs = places.iter().flat_map(|first| places.map(|second| (*first, second)));
         for writes in pairs.flat_map(|(first, second)| places.map(|third| [first, second, third])) {
             let file = SimDisk::new(1).open(Path::new("/file"), Mode::CreateNew).unwrap();
-            let gathering = CoalescingFile::new(Arc::clone(&file));
+            let coalescing = CoalescingFile::new(Arc::clone(&file));
             let mut wanted = vec![0; 2 * LONG_BYTES];
-            gathering.write_at(&wanted, 0).unwrap();
+            coalescing.write_at(&wanted, 0).unwrap();
             for (mark, (offset, len)) in (1..).zip(writes) {
                 wanted[offset..][..len].fill(mark);
-                gathering.write_at(&wanted[offset..][..len], offset as u64).unwrap();
+                coalescing.write_at(&wanted[offset..][..len], offset as u64).unwrap();
             }
-            gathering.sync_data().unwrap();
+            coalescing.sync_data().unwrap();
             let mut found = [0; 16];
             file.read_at(&mut found, 0).unwrap();
             assert_eq!(found, wanted[..16], "{writes:?}");

@@ -139,7 +139,7 @@ impl Tables {
     #[expect(clippy::needless_pass_by_value, reason = "the caller is done with a stored batch")]
     pub fn store(&self, batch: Batch, durability: Durability) -> Result<(), Error> {
         let sizes = batch.writes.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len));
-        self.check_room(sizes.sum())?;
+        self.check_free_space(sizes.sum())?;
         let _storing = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
         let is_buffered = durability == Durability::Buffered;
         if is_buffered {
@@ -195,7 +195,7 @@ impl Tables {
         let Some(idle) = open.take_if(|database| Arc::strong_count(database) == 1) else { return Ok(()) };
         let closed = self.guarded(|| match Arc::into_inner(idle).map(Database::close) {
             None | Some(Ok(())) => Ok(()),
-            Some(Err(trouble)) => Err(TableError::Redb(trouble.into())),
+            Some(Err(cause)) => Err(TableError::Redb(cause.into())),
         });
         match closed {
             // Equivalent to a crash: the next use recovers the file.
@@ -213,8 +213,8 @@ impl Tables {
     }
 
     /// Recovers from a failed background read, so that a bad sector leaves the other rows usable.
-    pub(super) fn go_on_after(&self, read: &Arc<Database>) {
-        if self.backend.bad_sector.get().is_none() || self.was_given_up(read) {
+    pub(super) fn recover_from(&self, read: &Arc<Database>) {
+        if self.backend.bad_sector.get().is_none() || self.was_invalidated(read) {
             return;
         }
         let _storing = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
@@ -224,7 +224,7 @@ impl Tables {
     }
 
     /// Whether a store has invalidated the database in `read`. Waits for a store that is about to.
-    fn was_given_up(&self, read: &Arc<Database>) -> bool {
+    fn was_invalidated(&self, read: &Arc<Database>) -> bool {
         drop(self.storing.lock().unwrap_or_else(PoisonError::into_inner));
         let open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
         open.as_ref().is_none_or(|open| !Arc::ptr_eq(open, read))
@@ -251,7 +251,7 @@ impl Tables {
                 let transaction = database.begin_read()?;
                 work(&transaction)
             });
-            if outcome.is_ok() || !read.is_some_and(|read| self.was_given_up(&read)) {
+            if outcome.is_ok() || !read.is_some_and(|read| self.was_invalidated(&read)) {
                 return outcome;
             }
         }
@@ -270,7 +270,7 @@ impl Tables {
                 report.bytes += len_u64(key.len() + stored.len());
                 match in_order(last.as_deref(), key).and_then(|()| verified(key, stored)) {
                     Ok((checksum, _)) => seen.add(checksum),
-                    Err(trouble) => report.damage.push(self.error(trouble).to_string()),
+                    Err(error) => report.damage.push(self.error(error).to_string()),
                 }
                 last = Some(key.to_vec());
             }
@@ -334,7 +334,7 @@ impl Tables {
     }
 
     /// Rejects a store early if space is low, because redb must be reopened after a failed write.
-    pub(super) fn check_room(&self, row_bytes: usize) -> Result<(), Error> {
+    pub(super) fn check_free_space(&self, row_bytes: usize) -> Result<(), Error> {
         // Doubled, because each changed page is copied, and so is the allocator's metadata.
         let bytes = len_u64(row_bytes).saturating_mul(2).saturating_add(self.options.free_bytes_min);
         let dir = self.path.parent().unwrap_or(Path::new(""));
@@ -359,7 +359,7 @@ impl Tables {
             None => {}
         }
         match catch_unwind(AssertUnwindSafe(work)) {
-            Ok(outcome) => outcome.map_err(|trouble| self.error(trouble)),
+            Ok(outcome) => outcome.map_err(|cause| self.error(cause)),
             Err(_panic) => {
                 let error = panicked(&self.path);
                 self.poison(&error);
@@ -368,13 +368,13 @@ impl Tables {
         }
     }
 
-    fn error(&self, trouble: TableError) -> Error {
-        match (trouble, self.backend.bad_sector.get()) {
+    fn error(&self, cause: TableError) -> Error {
+        match (cause, self.backend.bad_sector.get()) {
             // redb reports the cause only to the first caller, but the replica may halt on a later caller's error.
             (TableError::Redb(redb::Error::PreviousIo), Some(why)) => {
                 error(&self.path, TableError::Corrupt(None, format!("detected earlier: {why}")))
             }
-            (trouble, _) => error(&self.path, trouble),
+            (cause, _) => error(&self.path, cause),
         }
     }
 }
@@ -388,9 +388,9 @@ fn panicked(path: &Path) -> Error {
     Error::CorruptTable { file: path.to_owned(), key: None, why: PANICKED.to_owned() }
 }
 
-fn error(path: &Path, trouble: TableError) -> Error {
+fn error(path: &Path, error: TableError) -> Error {
     let file = path.to_owned();
-    match trouble {
+    match error {
         TableError::Corrupt(key, why) => Error::CorruptTable { file, key: key.as_deref().map(hex), why },
         TableError::Redb(redb::Error::UpgradeRequired(found)) => {
             let why = format!("its header names redb format {found}, which no Outlast version writes");
@@ -444,7 +444,7 @@ fn open(disk: Arc<dyn Disk>, path: PathBuf, options: Options, mode: Mode) -> Res
     let opened = catch_unwind(AssertUnwindSafe(|| opened(backend.clone(), &options, is_verified)));
     let database = match opened {
         Ok(Ok(database)) => Mutex::new(Some(Arc::new(database))),
-        Ok(Err(trouble)) => return Err(error(&path, trouble.into())),
+        Ok(Err(cause)) => return Err(error(&path, cause.into())),
         Err(_panic) => return Err(panicked(&path)),
     };
     let used = AtomicBool::new(true);
@@ -462,11 +462,11 @@ fn opened(backend: Backend, options: &Options, is_verified: bool) -> Result<Data
 pub(super) fn read_table_meta(
     table: &impl redb::ReadableTable<&'static [u8], &'static [u8]>,
 ) -> Result<TableMeta, TableError> {
-    let rot = |why| TableError::Corrupt(Some(row::FACTS_KEY.to_vec()), why);
+    let corrupt = |why| TableError::Corrupt(Some(row::FACTS_KEY.to_vec()), why);
     let Some(stored) = table.get(row::FACTS_KEY)? else {
-        return Err(rot("the table's metadata is missing".to_owned()));
+        return Err(corrupt("the table's metadata is missing".to_owned()));
     };
-    TableMeta::parse(stored.value()).map_err(rot)
+    TableMeta::parse(stored.value()).map_err(corrupt)
 }
 
 /// Verifies a stored value and splits it into checksum and data.

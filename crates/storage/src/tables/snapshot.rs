@@ -124,7 +124,7 @@ impl Rows {
             }
             Ok(page)
         });
-        page.inspect_err(|_| self.tables.go_on_after(&self.open))
+        page.inspect_err(|_| self.tables.recover_from(&self.open))
     }
 }
 
@@ -175,7 +175,7 @@ impl SnapshotWriter {
     }
 
     fn write(&mut self) -> Result<(), Error> {
-        self.tables.check_room(std::mem::take(&mut self.gathered_bytes))?;
+        self.tables.check_free_space(std::mem::take(&mut self.gathered_bytes))?;
         self.tables.guarded(|| append(&*self.tables.database()?, &self.gathered))?;
         self.gathered.clear();
         Ok(())
@@ -251,10 +251,10 @@ pub fn remove(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     directory::sync(disk, path.parent().unwrap_or(Path::new("")))
 }
 
-/// Durably renames `path` to `aside`, overwriting it. After an error the file has one of the two names.
-pub fn put_aside(disk: &dyn Disk, path: &Path, aside: &Path) -> Result<(), Error> {
+/// Durably renames `path` to `damaged_path`, overwriting it. After an error the file has one of the two names.
+pub fn move_aside(disk: &dyn Disk, path: &Path, damaged_path: &Path) -> Result<(), Error> {
     if disk.exists(path).map_err(Error::io("look for", path))? {
-        disk.rename(path, aside).map_err(Error::io("rename", path))?;
+        disk.rename(path, damaged_path).map_err(Error::io("rename", path))?;
     }
     remove(disk, path)
 }
@@ -266,9 +266,9 @@ pub fn put_aside(disk: &dyn Disk, path: &Path, aside: &Path) -> Result<(), Error
 /// snapshot that the log does not depend on is discarded.
 pub fn open(disk: Arc<dyn Disk>, path: &Path, compacted: u64, options: Options) -> Result<Tables, Error> {
     let beside = beside(path);
-    let is_there = |path: &Path| disk.exists(path).map_err(Error::io("look for", path));
-    let has_copy = is_there(&beside)?;
-    if compacted > 0 && !has_copy && !is_there(path)? {
+    let exists = |path: &Path| disk.exists(path).map_err(Error::io("look for", path));
+    let has_copy = exists(&beside)?;
+    if compacted > 0 && !has_copy && !exists(path)? {
         let why = format!("the log is compacted up to {compacted} and cannot rebuild it");
         return Err(Error::Missing { path: path.to_owned(), why });
     }

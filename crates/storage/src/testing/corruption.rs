@@ -7,6 +7,6 @@ use platform::Disk;
 
 /// The segment and byte range of the newest append, if corrupting it would look like a torn write. The log must be
 /// closed.
-pub fn unvouched(disk: &dyn Disk, dir: &Path) -> Option<(PathBuf, Range<usize>)> {
-    crate::log::unvouched(disk, dir).ok().flatten()
+pub fn unmarked_append(disk: &dyn Disk, dir: &Path) -> Option<(PathBuf, Range<usize>)> {
+    crate::log::unmarked_append(disk, dir).ok().flatten()
 }

@@ -103,7 +103,7 @@ fn a_second_process_is_refused_by_name(disk: &Arc<dyn Disk>, dir: &Path) {
     let second = Wal::open(Arc::clone(disk), dir, Options::small()).map(|_| ());
     assert!(
         matches!(&second, Err(Error::InUse { holder, .. }) if holder.contains("process")),
-        "a second process is told who has the log: {second:?}"
+        "a second process learns the lock holder: {second:?}"
     );
 }
 
@@ -117,13 +117,13 @@ fn a_closed_log_says_that_it_was_clean(disk: &Arc<dyn Disk>, dir: &Path) {
     log.append(&[Record::Opened { group: group(2) }]).expect("fits");
     drop(log);
     let (_log, found) = open(disk, dir);
-    assert!(!found.was_clean, "a log that went on is not");
+    assert!(!found.was_clean, "a log written to since is not");
 }
 
 fn an_edition_stays_noted_and_a_later_one_is_refused(disk: &Arc<dyn Disk>, dir: &Path) {
     let noted = |known| crate::log::check_edition(&**disk, dir, known);
     drop(open(disk, dir));
-    assert_eq!(noted(4).ok(), Some(0), "a new log needs no edition");
+    assert_eq!(noted(4).ok(), Some(0), "a new log needs no cluster version");
     crate::log::note_edition(&**disk, dir, 5).expect("it can be written");
     drop(open(disk, dir));
     assert_eq!(noted(5).ok(), Some(5), "opening leaves it");

@@ -73,10 +73,10 @@ fn verify(disk: &SimDisk, expected: &Expectation, label: &str) -> Model {
 }
 
 fn crash_at_every_io(seed: u64, groups: u64, entry_bytes_max: u64, batches: usize) {
-    let calm = SimDisk::new(seed);
+    let baseline = SimDisk::new(seed);
     let last = {
-        run(&calm, &mut Workload::new(seed, groups, entry_bytes_max), batches);
-        calm.counters().ios
+        run(&baseline, &mut Workload::new(seed, groups, entry_bytes_max), batches);
+        baseline.counters().ios
     };
     for io in 0..last {
         for how in [Restart::PowerCut, Restart::ProcessKilled] {

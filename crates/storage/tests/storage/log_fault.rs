@@ -178,9 +178,9 @@ pub(crate) fn stale_frames_of_a_recycled_segment_are_never_replayed() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         let mut workload = Workload::new(seed, 3, 700);
-        for life in 0..6 {
+        for restart in 0..6 {
             let (mut log, found) = open(&disk).unwrap();
-            assert_eq!(found.groups, workload.model.groups, "seed {seed}, life {life}");
+            assert_eq!(found.groups, workload.model.groups, "seed {seed}, restart {restart}");
             assert!(found.damage.is_empty() && found.quarantined.is_empty(), "seed {seed}: {found:?}");
             for _ in 0..40 {
                 log.append(&workload.next_batch()).unwrap();

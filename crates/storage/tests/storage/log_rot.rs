@@ -11,7 +11,7 @@ use bytes::Bytes;
 use platform::Disk;
 use platform::fault::{Restart, SimDisk};
 use storage::Error;
-use storage::log::{GroupKey, GroupLog, Options, Record, Recovered, Remains, Roster, Tail, Wal};
+use storage::log::{GroupKey, GroupLog, Options, Record, Recovered, Roster, SurvivingTail, Tail, Wal};
 use storage::testing::model::{Model, Workload, group};
 
 const DIR: &str = "/data/log";
@@ -32,14 +32,14 @@ struct Placed {
 
 /// The last operation on the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Left {
+enum LastOperation {
     Synced,
     Noted,
     Closed,
 }
 
 /// A log of a few appends in one segment.
-fn small_log(left: Left) -> (SimDisk, Model, Vec<Placed>) {
+fn small_log(left: LastOperation) -> (SimDisk, Model, Vec<Placed>) {
     let disk = SimDisk::new(5);
     let (mut log, _) = open(&disk).unwrap();
     let mut workload = Workload::new(9, 4, 40);
@@ -54,12 +54,12 @@ fn small_log(left: Left) -> (SimDisk, Model, Vec<Placed>) {
         placed.push(Placed { end: log.usage().bytes, touched: batch.iter().map(Record::group).collect() });
     }
     match left {
-        Left::Synced => drop(log),
-        Left::Noted => {
+        LastOperation::Synced => drop(log),
+        LastOperation::Noted => {
             log.note_durable().unwrap();
             drop(log);
         }
-        Left::Closed => log.close().unwrap(),
+        LastOperation::Closed => log.close().unwrap(),
     }
     (disk, workload.model, placed)
 }
@@ -75,7 +75,7 @@ fn check(model: &Model, opened: &Recovered, label: &str) -> BTreeSet<GroupKey> {
             None => {
                 let named = opened.quarantined.contains_key(key);
                 let warned = opened.roster == Roster::GroupsMayBeMissing;
-                assert!(named || warned, "{label}: group {key} is not lost in silence");
+                assert!(named || warned, "{label}: group {key} is not silently lost");
             }
         }
     }
@@ -92,7 +92,7 @@ fn check(model: &Model, opened: &Recovered, label: &str) -> BTreeSet<GroupKey> {
     opened.quarantined.keys().copied().collect()
 }
 
-fn flip_every_byte(left: Left) {
+fn flip_every_byte(left: LastOperation) {
     let (disk, model, placed) = small_log(left);
     let mut start = 0;
     for (number, append) in placed.iter().enumerate() {
@@ -101,12 +101,12 @@ fn flip_every_byte(left: Left) {
             assert!(disk.flip_bit(&segment(1), offset, u8::try_from(offset % 8).unwrap()));
             let label = format!("{left:?}, append {number}, byte {offset}");
             let (_log, found) = open(&disk).unwrap();
-            if left == Left::Synced && number + 1 == placed.len() {
+            if left == LastOperation::Synced && number + 1 == placed.len() {
                 // The only ambiguous case: no marker covers the last append. It is treated as a torn write, and every
                 // group is told that it may have been durable.
                 assert!(found.damage.is_empty(), "{label}: taken for an unfinished write");
-                let told = found.groups.values().all(|group| group.tail == Tail::Cut);
-                assert!(told || found.groups == model.groups, "{label}: {found:?}");
+                let is_reported = found.groups.values().all(|group| group.tail == Tail::Cut);
+                assert!(is_reported || found.groups == model.groups, "{label}: {found:?}");
                 continue;
             }
             let quarantined = check(&model, &found, &label);
@@ -125,23 +125,23 @@ fn flip_every_byte(left: Left) {
 
 #[test]
 fn bit_flip_before_the_last_append_of_a_synced_log_is_detected() {
-    flip_every_byte(Left::Synced);
+    flip_every_byte(LastOperation::Synced);
 }
 
 #[test]
 pub(crate) fn bit_flip_in_an_idle_log_is_detected() {
-    flip_every_byte(Left::Noted);
+    flip_every_byte(LastOperation::Noted);
 }
 
 /// Recovers a log after `left`, a power cut and a bit flip in the last append.
-fn rots_after(seed: u64, left: impl Fn(&mut Wal)) -> Recovered {
+fn recover_corrupted_after(seed: u64, left: impl Fn(&mut Wal)) -> Recovered {
     let disk = SimDisk::new(seed);
     let (mut log, _) = open(&disk).unwrap();
     let group = group(1);
     log.append(&[Record::Opened { group }]).unwrap();
     log.sync().unwrap();
     let before = log.usage().bytes;
-    log.vouch().unwrap();
+    log.mark_durable().unwrap();
     // The marker starts a new page, and the next append directly follows it.
     let append = 4096 + log.usage().bytes - before;
     log.append(&[Record::State { group, state: Bytes::from_static(b"vote") }]).unwrap();
@@ -155,22 +155,22 @@ fn rots_after(seed: u64, left: impl Fn(&mut Wal)) -> Recovered {
 #[test]
 pub(crate) fn corruption_covered_by_a_marker_is_not_mistaken_for_a_torn_write() {
     for seed in 0..20 {
-        let found = rots_after(seed, |log| log.vouch().unwrap());
+        let found = recover_corrupted_after(seed, |log| log.mark_durable().unwrap());
         assert_eq!(found.quarantined.keys().collect::<Vec<_>>(), [&group(1)]);
     }
-    let found = rots_after(0, |log| log.sync().unwrap());
+    let found = recover_corrupted_after(0, |log| log.sync().unwrap());
     assert!(found.groups[&group(1)].tail == Tail::Cut, "{found:?}");
 }
 
 #[test]
 pub(crate) fn truncation_is_reported_until_the_group_rewrites_its_state() {
-    let (disk, model, placed) = small_log(Left::Synced);
+    let (disk, model, placed) = small_log(LastOperation::Synced);
     assert!(disk.flip_bit(&segment(1), placed.last().unwrap().end - 9, 1));
     let (first, second) = (*model.groups.keys().next().unwrap(), *model.groups.keys().nth(1).unwrap());
     let cut = |found: &Recovered, key| found.groups[key].tail == Tail::Cut;
-    for life in 0..3 {
+    for restart in 0..3 {
         let (mut log, found) = open(&disk).unwrap();
-        assert!(cut(&found, &first) && cut(&found, &second), "life {life}: {found:?}");
+        assert!(cut(&found, &first) && cut(&found, &second), "restart {restart}: {found:?}");
         let last = found.groups[&second].last();
         // Enough to recycle the segment that first recorded the truncation.
         for at in 1..60 {
@@ -208,7 +208,7 @@ fn truncation_is_reported_even_if_its_record_is_corrupt() {
 
 #[test]
 fn truncation_is_reported_after_a_crash_during_opening() {
-    let (disk, model, placed) = small_log(Left::Synced);
+    let (disk, model, placed) = small_log(LastOperation::Synced);
     assert!(disk.flip_bit(&segment(1), placed.last().unwrap().end - 9, 1));
     for (io, how) in (0..12).flat_map(|io| [(io, Restart::PowerCut), (io, Restart::ProcessKilled)]) {
         for seed in 0..8 {
@@ -217,8 +217,8 @@ fn truncation_is_reported_after_a_crash_during_opening() {
             let opened = open(&disk).is_ok();
             disk.restart(how);
             let (_log, found) = open(&disk).unwrap();
-            let told = found.groups.values().all(|group| group.tail == Tail::Cut);
-            assert!(told, "{how:?} at I/O {io}, opened {opened}: {found:?}, {model:?}");
+            let is_reported = found.groups.values().all(|group| group.tail == Tail::Cut);
+            assert!(is_reported, "{how:?} at I/O {io}, opened {opened}: {found:?}, {model:?}");
         }
     }
 }
@@ -244,13 +244,13 @@ fn bit_flip_in_an_idle_logs_last_append_is_detected_at_a_segment_end() {
         assert!(disk.flip_bit(&segment(1), offset, 3));
         let (_log, found) = open(&disk).unwrap();
         let known = found.groups.get(&group).is_some_and(|log| log.entries.len() == 1);
-        assert!(known || found.quarantined.contains_key(&group), "byte {offset}: lost in silence");
+        assert!(known || found.quarantined.contains_key(&group), "byte {offset}: silently lost");
     }
 }
 
 #[test]
 fn bit_flip_past_the_end_of_the_log_is_harmless() {
-    let (disk, model, placed) = small_log(Left::Closed);
+    let (disk, model, placed) = small_log(LastOperation::Closed);
     let end = placed.last().unwrap().end;
     for offset in (end..16 << 10).step_by(61) {
         let disk = disk.fork(offset);
@@ -262,7 +262,7 @@ fn bit_flip_past_the_end_of_the_log_is_harmless() {
 
 #[test]
 fn bit_flip_in_the_last_append_of_a_closed_log_is_detected() {
-    let (disk, model, placed) = small_log(Left::Closed);
+    let (disk, model, placed) = small_log(LastOperation::Closed);
     let start = placed[placed.len() - 2].end;
     for offset in start..placed.last().unwrap().end {
         let disk = disk.fork(offset);
@@ -275,7 +275,7 @@ fn bit_flip_in_the_last_append_of_a_closed_log_is_detected() {
 
 #[test]
 fn bit_flip_in_the_closing_record_or_format_file_is_harmless_or_rejected() {
-    let (disk, model, _) = small_log(Left::Closed);
+    let (disk, model, _) = small_log(LastOperation::Closed);
     for name in ["closed", "format"] {
         let path = Path::new(DIR).join(name);
         for offset in 0..u64::try_from(disk.contents(&path).unwrap().len()).unwrap() {
@@ -308,7 +308,7 @@ fn bit_flip_anywhere_in_a_multi_segment_log_causes_no_silent_loss() {
             let label = format!("{}, byte {offset}", path.display());
             match open(&disk) {
                 Ok((_log, found)) => drop(check(&workload.model, &found, &label)),
-                Err(error) => panic!("{label}: the healthy groups go on, not {error}"),
+                Err(error) => panic!("{label}: the healthy groups continue, not {error}"),
             }
         }
     }
@@ -316,7 +316,7 @@ fn bit_flip_anywhere_in_a_multi_segment_log_causes_no_silent_loss() {
 
 #[test]
 fn zeroed_page_causes_no_silent_loss() {
-    let (disk, model, _) = small_log(Left::Noted);
+    let (disk, model, _) = small_log(LastOperation::Noted);
     let bytes = disk.contents(&segment(1)).unwrap();
     for page in 0..bytes.len() / 512 {
         let disk = disk.fork(1);
@@ -331,21 +331,21 @@ fn zeroed_page_causes_no_silent_loss() {
 
 #[test]
 fn quarantine_persists_while_other_groups_continue() {
-    let (disk, model, placed) = small_log(Left::Noted);
+    let (disk, model, placed) = small_log(LastOperation::Noted);
     let victim = placed.iter().position(|append| append.touched.len() == 1).unwrap();
     assert!(disk.flip_bit(&segment(1), placed[victim].end - 60, 0));
     let damaged = *placed[victim].touched.first().unwrap();
     let healthy = *model.groups.keys().find(|key| **key != damaged).unwrap();
-    for life in 0..3 {
+    for restart in 0..3 {
         let (mut log, found) = open(&disk).unwrap();
-        assert_eq!(found.quarantined.keys().collect::<Vec<_>>(), [&damaged], "life {life}");
+        assert_eq!(found.quarantined.keys().collect::<Vec<_>>(), [&damaged], "restart {restart}");
         let vote = |group| Record::State { group, state: Bytes::from_static(b"vote") };
         assert!(
             matches!(log.append(&[vote(damaged)]), Err(Error::Quarantined { group }) if group == damaged)
         );
         // Enough to roll: the damaged segment must not be recycled.
         for _ in 0..40 {
-            log.append(&[Record::State { group: healthy, state: Bytes::from(vec![life; 1000]) }]).unwrap();
+            log.append(&[Record::State { group: healthy, state: Bytes::from(vec![restart; 1000]) }]).unwrap();
             log.sync().unwrap();
         }
         assert_eq!(log.usage().recycled, 0);
@@ -380,7 +380,7 @@ fn quarantined_group_reports_its_log_end_and_can_be_recreated() {
     assert_eq!(open(&twice).unwrap().1.remains, [].into(), "the second entry is whole, and not the last");
 
     let (mut log, found) = open(&disk).unwrap();
-    assert_eq!(found.remains, [(group, Remains { state: text(3), index: 3, entry: text(3) })].into());
+    assert_eq!(found.remains, [(group, SurvivingTail { state: text(3), index: 3, entry: text(3) })].into());
     log.append(&[Record::Destroyed { group }, Record::Opened { group }, state(4)]).unwrap();
     log.close().unwrap();
     let (_log, found) = open(&disk).unwrap();
@@ -505,8 +505,8 @@ fn bit_flip_in_the_last_append_before_an_empty_segment_is_reported() {
     // The power failed right after the next segment was named.
     disk.open(&segment(2), platform::Mode::Create).unwrap().set_len(16 << 10).unwrap();
     assert!(disk.flip_bit(&segment(1), ends[1] - 30, 0));
-    for life in 0..2 {
-        assert_eq!(open(&disk).unwrap().1.groups[&group].tail, Tail::Cut, "life {life}");
+    for restart in 0..2 {
+        assert_eq!(open(&disk).unwrap().1.groups[&group].tail, Tail::Cut, "restart {restart}");
     }
 }
 
@@ -557,20 +557,26 @@ pub(crate) fn compaction_survives_recycling_despite_a_truncation_in_a_later_segm
 #[test]
 fn possibly_missing_group_is_reported_at_every_start() {
     // Either the end is lost, or two earlier appends are lost and the end is truncated.
-    for (left, rotten) in [(Left::Closed, &[1, 2, 3, 4][..]), (Left::Synced, &[1, 2, 4][..])] {
+    for (left, corrupted) in
+        [(LastOperation::Closed, &[1, 2, 3, 4][..]), (LastOperation::Synced, &[1, 2, 4][..])]
+    {
         let disk = SimDisk::new(1);
         let (mut log, _) = open(&disk).unwrap();
         let opened = |number| Record::Opened { group: group(number) };
         let vote = || Record::State { group: group(1), state: long("vote") };
         let ends = one_by_one(&mut log, [opened(1), opened(2), vote(), vote(), vote()]);
-        if left == Left::Closed {
+        if left == LastOperation::Closed {
             log.close().unwrap()
         } else {
             drop(log)
         }
-        assert!(rotten.iter().all(|append| disk.flip_bit(&segment(1), ends[*append] - 30, 0)));
-        for life in 0..3 {
-            assert_eq!(open(&disk).unwrap().1.roster, Roster::GroupsMayBeMissing, "{left:?}, life {life}");
+        assert!(corrupted.iter().all(|append| disk.flip_bit(&segment(1), ends[*append] - 30, 0)));
+        for restart in 0..3 {
+            assert_eq!(
+                open(&disk).unwrap().1.roster,
+                Roster::GroupsMayBeMissing,
+                "{left:?}, restart {restart}"
+            );
         }
     }
 }

@@ -36,7 +36,7 @@ fn work(log: &mut Wal, workload: &mut Workload, random: &SimEntropy, batches: u6
 }
 
 /// Flips a bit or two, or wipes a sector.
-fn rot(disk: &SimDisk, random: &SimEntropy) {
+fn inject_corruption(disk: &SimDisk, random: &SimEntropy) {
     for _ in 0..=random.below(2) {
         let segments = segments(disk);
         let path = &segments[usize::try_from(random.below(segments.len() as u64)).unwrap()];
@@ -57,18 +57,18 @@ fn run(seed: u64) -> usize {
     let (disk, random, mut salvaged) = (SimDisk::new(seed), SimEntropy::new(seed), 0);
     let mut workload = Workload::new(seed, 4, [40, 400][usize::from(seed.is_multiple_of(2))]);
     let (mut log, _) = open(&disk);
-    for life in 0..6 {
+    for restart in 0..6 {
         work(&mut log, &mut workload, &random, 20 + random.below(100));
         if random.chance(300) {
             // Corrupt the open log, because recycling reads live records back from old segments.
-            rot(&disk, &random);
+            inject_corruption(&disk, &random);
             work(&mut log, &mut workload, &random, random.below(200));
         }
         if random.chance(500) {
-            log.vouch().expect("a sync");
+            log.mark_durable().expect("a sync");
         }
         log.close().expect("a sync");
-        rot(&disk, &random);
+        inject_corruption(&disk, &random);
         let mut found;
         (log, found) = open(&disk);
         let is_complete = found.roster == Roster::Complete;
@@ -77,7 +77,7 @@ fn run(seed: u64) -> usize {
         }
         for (key, log) in &found.groups {
             let log = GroupLog { tail: Tail::Whole, ..log.clone() };
-            assert_eq!(log, workload.model.groups[key], "seed {seed}, life {life}, group {key}");
+            assert_eq!(log, workload.model.groups[key], "seed {seed}, restart {restart}, group {key}");
         }
         if !is_complete || found.groups.len() < workload.model.groups.len() {
             break;
@@ -143,7 +143,7 @@ fn group_stays_quarantined_without_space_to_salvage_it() {
 fn recreated_group_is_not_mistaken_for_its_predecessor() {
     let group = group(0);
     let vote = |text: &str| Record::State { group, state: text.repeat(30).into() };
-    let anew = [Record::Destroyed { group }, Record::Opened { group }, vote("new")];
+    let recreated = [Record::Destroyed { group }, Record::Opened { group }, vote("new")];
     let entry = [Record::Entries { group, first: 1, entries: vec!["of the new life".into()] }];
     for (together, then) in [(3, &entry[..]), (3, &[]), (1, &entry), (1, &[])] {
         let disk = SimDisk::new(1);
@@ -154,7 +154,7 @@ fn recreated_group_is_not_mistaken_for_its_predecessor() {
         };
         // Both incarnations have the same record number when the start of the second is lost.
         append(&[Record::Opened { group }, vote("old")]);
-        let ends: Vec<u64> = anew.chunks(together).map(&mut append).collect();
+        let ends: Vec<u64> = recreated.chunks(together).map(&mut append).collect();
         append(then);
         log.close().expect("a sync");
         assert!(ends.iter().all(|end| disk.flip_bit(&segments(&disk)[0], end - 12, 0)));

@@ -82,7 +82,7 @@ pub(crate) fn interrupted_snapshot_adoption_is_completed_on_open() {
     disk.halt();
     disk.restart(Restart::PowerCut);
     let open = || snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), 10, Options::default());
-    let other = open().expect("the copy is whole");
+    let other = open().expect("the snapshot is complete");
     assert_eq!(other.applied().expect("it is readable"), applied(10));
     assert_eq!(all(&other).len(), 300);
     drop(other);
@@ -98,10 +98,10 @@ fn corrupt_file_is_replaced_only_by_the_snapshot_at_the_compaction_point() {
         |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(OTHER), compacted, Options::default());
     drop(SnapshotWriter::begin(Arc::new(disk.clone()), Path::new(OTHER), Options::default()).expect("room"));
     drop(disk.open(Path::new(OTHER), platform::Mode::Create).expect("an empty file is a damaged one"));
-    assert!(open(0).expect_err("the copy is half-made").is_damage());
+    assert!(open(0).expect_err("the snapshot is incomplete").is_damage());
     drop(copied(&disk, &mut Rows::of(&filled(&disk)).expect("it is readable")).expect("all was sent"));
-    assert!(open(5).expect_err("the log does not know the copy").is_damage());
-    assert_eq!(all(&open(10).expect("the copy is whole")).len(), 300);
+    assert!(open(5).expect_err("the log does not know the snapshot").is_damage());
+    assert_eq!(all(&open(10).expect("the snapshot is complete")).len(), 300);
 }
 
 #[test]
@@ -205,24 +205,27 @@ fn missing_file_that_the_log_depends_on_is_named_in_the_error() {
         |compacted| snapshot::open(Arc::new(disk.clone()), Path::new(PATH), compacted, Options::default());
     let missed = open(10).expect_err("the log begins after 10");
     assert!(matches!(&missed, Error::Missing { .. }) && missed.to_string().contains(PATH), "{missed}");
-    assert!(!disk.exists(Path::new(PATH)).expect("a disk that answers"), "nothing is made in its place");
+    assert!(!disk.exists(Path::new(PATH)).expect("a working disk"), "nothing is made in its place");
     open(0).expect("the log still has everything");
 }
 
 #[test]
 fn file_moved_aside_survives_under_one_of_its_two_names() {
-    let (path, aside) = (Path::new(PATH), Path::new(OTHER));
+    let (path, damaged_path) = (Path::new(PATH), Path::new(OTHER));
     for (io, seed) in (0..4).flat_map(|io| (0..8).map(move |seed| (io, seed))) {
         let disk = SimDisk::new(seed);
         drop(filled(&disk));
         disk.restart(Restart::PowerCut);
         let rows = disk.contents(path).expect("a file");
         disk.crash_at_io(disk.counters().ios + io);
-        let is_done = snapshot::put_aside(&disk, path, aside).is_ok();
+        let is_done = snapshot::move_aside(&disk, path, damaged_path).is_ok();
         disk.restart(Restart::PowerCut);
         assert!(!is_done || disk.contents(path).is_none(), "I/O {io}, seed {seed}: they are back");
-        snapshot::put_aside(&disk, path, aside).expect("the second attempt");
-        assert!(disk.contents(path).is_none() && disk.contents(aside) == Some(rows), "I/O {io}, seed {seed}");
+        snapshot::move_aside(&disk, path, damaged_path).expect("the second attempt");
+        assert!(
+            disk.contents(path).is_none() && disk.contents(damaged_path) == Some(rows),
+            "I/O {io}, seed {seed}"
+        );
     }
 }
 
@@ -306,11 +309,11 @@ fn unreadable_disk_is_not_reported_as_file_corruption() {
 #[test]
 fn moved_file_is_reported_missing_by_name_however_it_was_created() {
     let disk = SimDisk::new(1);
-    let made = filled(&disk);
-    let brought = copied(&disk, &mut Rows::of(&made).unwrap()).unwrap();
-    brought.check_named().expect("a start would adopt it");
+    let created = filled(&disk);
+    let received = copied(&disk, &mut Rows::of(&created).unwrap()).unwrap();
+    received.check_named().expect("a start would adopt it");
     snapshot::adopt(&disk, Path::new(OTHER)).unwrap();
-    for (tables, name) in [(&*made, Path::new(PATH)), (&brought, Path::new(OTHER))] {
+    for (tables, name) in [(&*created, Path::new(PATH)), (&received, Path::new(OTHER))] {
         tables.check_named().unwrap();
         disk.rename(name, &name.with_extension("old")).unwrap();
         assert!(matches!(tables.check_named(), Err(Error::Missing { path, .. }) if path == name));

@@ -63,9 +63,9 @@ fn expected(index: u64) -> Vec<(Bytes, Bytes)> {
 #[test]
 pub(crate) fn crash_at_any_io_leaves_rows_consistent_with_their_position() {
     let last = 12;
-    let calm = SimDisk::new(1);
-    run(&calm, last);
-    let ios = calm.counters().ios;
+    let baseline = SimDisk::new(1);
+    run(&baseline, last);
+    let ios = baseline.counters().ios;
     let truth: Vec<_> = (0..=last).map(expected).collect();
     for io in 0..ios {
         for how in [Restart::PowerCut, Restart::ProcessKilled] {
@@ -86,10 +86,10 @@ pub(crate) fn crash_at_any_io_leaves_rows_consistent_with_their_position() {
 /// A task hub has a file for each of up to 1,024 partitions, and its creator waits for all of them.
 #[test]
 pub(crate) fn file_creation_is_atomic_and_takes_one_sync() {
-    let calm = SimDisk::new(1);
-    let tables = open(&calm).unwrap();
+    let baseline = SimDisk::new(1);
+    let tables = open(&baseline).unwrap();
     assert_eq!(tables.syncs(), 1);
-    let ios = calm.counters().ios;
+    let ios = baseline.counters().ios;
     tables.store(numbered(1), Durability::Checkpoint).unwrap();
     assert!(tables.syncs() > 1, "a checkpoint is synced");
     for io in 0..=ios {
@@ -257,7 +257,7 @@ fn store_fails_on_a_full_disk_and_succeeds_once_space_is_freed() {
     for durability in [Durability::Buffered, Durability::Checkpoint] {
         assert!(matches!(tables.store(numbered(2), durability), Err(Error::Full { .. })));
     }
-    assert_eq!(tables.applied().unwrap().index, 1, "reading goes on");
+    assert_eq!(tables.applied().unwrap().index, 1, "reads still work");
     disk.set_capacity(None);
     tables.store(numbered(2), Durability::Checkpoint).unwrap();
     assert_eq!(rows(&tables).unwrap(), expected(2));

@@ -70,12 +70,12 @@ fn crash_while_shrinking_loses_nothing() {
     let before = SimDisk::new(3);
     let (tables, value) = purged(&before);
     drop(tables);
-    let calm = before.fork(1);
-    let tables = open(&calm).unwrap();
-    let first = calm.counters().ios;
+    let baseline = before.fork(1);
+    let tables = open(&baseline).unwrap();
+    let first = baseline.counters().ios;
     tables.shrink().unwrap();
-    let last = calm.counters().ios;
-    assert!(len(&calm) < SMALL && last > first + 9);
+    let last = baseline.counters().ios;
+    assert!(len(&baseline) < SMALL && last > first + 9);
     for io in first..last {
         for how in [Restart::PowerCut, Restart::ProcessKilled] {
             let disk = before.fork(io);

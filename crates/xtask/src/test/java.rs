@@ -63,8 +63,8 @@ pub(super) fn is_recent(compiler: &Path) -> bool {
 }
 
 /// Parses the major version from output such as `javac 17.0.15`.
-fn version(said: &str) -> Option<u32> {
-    said.trim().strip_prefix("javac ")?.split(['.', '-', '+']).next()?.parse().ok()
+fn version(output: &str) -> Option<u32> {
+    output.trim().strip_prefix("javac ")?.split(['.', '-', '+']).next()?.parse().ok()
 }
 
 #[cfg(test)]

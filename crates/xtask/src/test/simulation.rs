@@ -45,15 +45,15 @@ enum Progress {
 
 /// Starts all parts in the background.
 pub(super) fn begin() -> Running {
-    let (progress, told) = sync_channel(BUFFERED_LINES_MAX);
+    let (progress, receiver) = sync_channel(BUFFERED_LINES_MAX);
     std::thread::spawn(move || {
         match build::binary("sim") {
             Ok(sim) => all_parts(&sim, &progress),
             Err(error) => drop(progress.send(Progress::Check("simulation".to_owned(), Err(error)))),
         }
-        let _nobody_listens = progress.send(Progress::Done);
+        let _ignored = progress.send(Progress::Done);
     });
-    Running(told)
+    Running(receiver)
 }
 
 fn all_parts(sim: &Path, progress: &SyncSender<Progress>) {
@@ -79,13 +79,13 @@ impl Running {
 }
 
 fn part(sim: &Path, name: &str, arguments: &str, progress: &SyncSender<Progress>) {
-    let tell = |it| drop(progress.send(it));
+    let report = |it| drop(progress.send(it));
     let run = program("nice").args(&["-n", "19"]).args(&[sim]).args(&Vec::from_iter(arguments.split(' ')));
     let status = run.lines(LIMIT, |line| {
-        tell(Progress::Line(line.to_owned()));
-        verdict(line).into_iter().for_each(tell);
+        report(Progress::Line(line.to_owned()));
+        verdict(line).into_iter().for_each(report);
     });
-    tell(Progress::Check(name.to_owned(), status.and_then(ended_well)));
+    report(Progress::Check(name.to_owned(), status.and_then(ended_well)));
 }
 
 fn ended_well(status: ExitStatus) -> Result<()> {
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn an_undetected_bug_and_a_crashed_simulation_both_fail() {
-        let (progress, told) = sync_channel(8);
+        let (progress, receiver) = sync_channel(8);
         let lines = [
             "a/b: found after 3 seeds (--seed 2): Broken",
             "500 seeds clean",
@@ -119,7 +119,7 @@ mod tests {
         lines.into_iter().filter_map(verdict).for_each(|it| progress.send(it).unwrap());
         drop(progress);
         let mut tally = Tally::default();
-        assert!(Running(told).finish(&mut tally).is_err());
+        assert!(Running(receiver).finish(&mut tally).is_err());
         assert_eq!(
             tally,
             Tally { passed: 1, failures: vec!["mutant a/c: not found".into()], ..Tally::default() }

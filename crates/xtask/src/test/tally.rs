@@ -184,18 +184,18 @@ mod tests {
 
     #[test]
     fn passed_and_failed_tests_are_counted() {
-        let said = "printf 'test a::b ... ok\ntest c::d ... FAILED\ntest result: FAILED. 4 passed; 1 failed; 0 ignored\n'";
-        assert_eq!(counted(said), Tally { passed: 4, failures: vec!["c::d".into()], ..Tally::default() });
+        let script = "printf 'test a::b ... ok\ntest c::d ... FAILED\ntest result: FAILED. 4 passed; 1 failed; 0 ignored\n'";
+        assert_eq!(counted(script), Tally { passed: 4, failures: vec!["c::d".into()], ..Tally::default() });
     }
 
     #[test]
     fn long_failure_output_is_cut_in_the_middle() {
         let numbers: Vec<String> = (1..=100).map(|number| number.to_string()).collect();
         let long = numbers.join("\n");
-        let said =
+        let output =
             format!("failures:\n---- a stdout ----\n\nwhy\n---- b stdout ----\n{long}\nfailures:\n  a\n  b");
         let mut tally = Tally::default();
-        said.lines().for_each(|line| tally.line(line));
+        output.lines().for_each(|line| tally.line(line));
         let shown: Vec<String> = tally.reasons.iter().map(Reason::to_string).collect();
         let cut =
             format!("---- b stdout ----\n{}\n…\n{}\n", numbers[..9].join("\n"), numbers[70..].join("\n"));

@@ -21,8 +21,8 @@ fn without_example(text: &str) -> impl Iterator<Item = usize> {
     (1..).zip(text.lines().map(str::trim)).filter_map(move |(number, line)| {
         let item = line.strip_prefix("pub ").filter(|item| ITEMS.iter().any(|kind| item.starts_with(kind)));
         let lacks = !is_shown && item.is_some_and(|item| !item.starts_with("trait Sealed"));
-        let goes_on = is_shown && item.is_none() && !line.is_empty();
-        is_shown = goes_on
+        let continues = is_shown && item.is_none() && !line.is_empty();
+        is_shown = continues
             || line.starts_with("/// ```")
             || line == "#[doc(hidden)]"
             || line.starts_with("#[deprecated");

@@ -42,8 +42,8 @@ pub(super) fn check_seeded(repository: &Repository) -> Vec<String> {
         repository.ending(".rs").chain(repository.ending(".py")).map(|(_, text)| text).collect();
     let page = repository.texts.get(FAULTS).map_or("", String::as_str);
     let tests = page.split('`').skip(1).step_by(2).filter(|name| name.contains('_') && !name.contains('/'));
-    let stands = |name: &str| ["fn", "def"].iter().any(|word| code.contains(&format!("{word} {name}(")));
-    let missing = tests.filter(|name| !name.contains('.') && !stands(name));
+    let exists = |name: &str| ["fn", "def"].iter().any(|word| code.contains(&format!("{word} {name}(")));
+    let missing = tests.filter(|name| !name.contains('.') && !exists(name));
     found.extend(missing.map(|name| format!("{FAULTS}: no test `{name}`")));
     found
 }

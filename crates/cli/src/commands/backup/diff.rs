@@ -8,7 +8,7 @@ use super::{print_report, progress};
 use crate::args::{Form, Global};
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Document, Look, cell, column};
+use crate::output::{self, Column, Document, FormatOptions, cell, column};
 
 /// Arguments of `outlast backup diff`.
 #[derive(Debug, Args)]
@@ -45,8 +45,8 @@ pub(crate) fn sample_table<T: Clone + Serialize>(samples: &[T], count: u64, colu
         return String::new();
     }
     let rows = Vec::from_iter(samples.iter().cloned().map(Document::new));
-    let look = Look { form: Form::Table, is_utc: true, now: None };
-    let mut table = output::format_list(&serde_json::Value::Null, &rows, columns, &look);
+    let style = FormatOptions { form: Form::Table, is_utc: true, now: None };
+    let mut table = output::format_list(&serde_json::Value::Null, &rows, columns, &style);
     let more = count.saturating_sub(samples.len() as u64);
     table.extend((more > 0).then(|| format!("… and {more} more")));
     table.lines().flat_map(|line| ["  ", line, "\n"]).collect()

@@ -62,8 +62,8 @@ pub(crate) async fn follow_job<T>(
     loop {
         match client.send(request()).await {
             Ok(job) => {
-                let Some(doing) = activity(&job) else { return Ok(job) };
-                line.show(&doing);
+                let Some(description) = activity(&job) else { return Ok(job) };
+                line.show(&description);
                 answered = Instant::now();
             }
             Err(failed)

@@ -7,7 +7,7 @@ use super::source::Location;
 use crate::args::Global;
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Document, Look, cell, column, wide};
+use crate::output::{self, Column, Document, FormatOptions, cell, column, wide};
 
 const STATUS: &[Column<api::HubBackupStatus>] = &[
     column("HUB", |it, _| cell::plain(&it.hub)),
@@ -24,11 +24,11 @@ fn or_unknown(hub: &api::HubBackupStatus, value: Option<String>) -> String {
     cell::plain(&value.or_else(|| hub.url.is_some().then(|| "unknown".to_owned())))
 }
 
-fn verified(last: &api::BackupVerification, look: &Look) -> String {
+fn verified(last: &api::BackupVerification, style: &FormatOptions) -> String {
     match (&last.at, &last.error) {
         (None, _) => "never".to_owned(),
         (Some(_), Some(_)) => "FAILED".to_owned(),
-        (Some(at), None) => cell::time(at, look),
+        (Some(at), None) => cell::time(at, style),
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) async fn list(
         .send(api::list_archives(hub, &api::ArchiveQuery { from, archive }))
         .await?;
     let rows = Vec::from_iter(list.archives.iter().rev().flat_map(rows).map(Document::new));
-    output::print(&output::format_list(&list.json, &rows, RANGES, &Look::of(global)))?;
+    output::print(&output::format_list(&list.json, &rows, RANGES, &FormatOptions::of(global)))?;
     if rows.is_empty() {
         global.hint(&format!("{} holds no backup of {hub:?}", list.url));
     }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::args::{Form, Global};
 use crate::failed::Failed;
-use crate::output::{self, Column, Document, Look, cell, column};
+use crate::output::{self, Column, Document, FormatOptions, cell, column};
 
 const REPLICAS: &[Column<ReplicaSummary>] = &[
     column("GROUP", |it, _| cell::plain(&it.group)),
@@ -39,7 +39,12 @@ pub(super) fn show(mut json: Value, (id, text): (&str, &str), global: &Global) -
 
 fn table<T: Serialize>(rows: Vec<T>, columns: &[Column<T>], global: &Global) -> String {
     let rows = Vec::from_iter(rows.into_iter().map(Document::new));
-    output::format_list(&Value::Null, &rows, columns, &Look { form: Form::Table, ..Look::of(global) })
+    output::format_list(
+        &Value::Null,
+        &rows,
+        columns,
+        &FormatOptions { form: Form::Table, ..FormatOptions::of(global) },
+    )
 }
 
 pub(super) fn report(report: &Report, global: &Global) -> String {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::args::{Global, duration};
-use crate::output::{Look, cell};
+use crate::output::{FormatOptions, cell};
 
 /// Options of commands that support stale reads.
 #[derive(Debug, Clone, Copy, Args)]
@@ -33,17 +33,17 @@ impl Local {
 /// Reports how stale a local read may be.
 pub(crate) fn hint_age(as_of: Option<&api::AsOf>, global: &Global) {
     if let Some(as_of) = as_of {
-        global.hint(&age(as_of, &Look::of(global)));
+        global.hint(&age(as_of, &FormatOptions::of(global)));
     }
 }
 
-fn age(as_of: &api::AsOf, look: &Look) -> String {
+fn age(as_of: &api::AsOf, style: &FormatOptions) -> String {
     let age = match as_of.age_ms {
         Some(0) => "current".to_owned(),
         Some(age) => format!("stale by up to {:?}", Duration::from_millis(age)),
         None => "stale, of unknown age: this node has not reached a leader since it started".to_owned(),
     };
-    let written = cell::time(&as_of.written_at, look) + if look.is_utc { "" } else { " ago" };
+    let written = cell::time(&as_of.written_at, style) + if style.is_utc { "" } else { " ago" };
     let mut text =
         format!("{age}; partition {} at log index {}, written {written}", as_of.partition, as_of.index);
     if !as_of.missing.is_empty() {
@@ -59,19 +59,20 @@ mod tests {
 
     #[test]
     fn unknown_age_is_not_treated_as_small() {
-        let look = Look { form: Form::Table, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() };
+        let style =
+            FormatOptions { form: Form::Table, is_utc: false, now: "2026-11-21T10:00:00Z".parse().ok() };
         let written_at = "2026-11-21T09:59:18Z".to_owned();
         let mut as_of =
             api::AsOf { age_ms: Some(2_100), partition: 3, index: 991, written_at, ..Default::default() };
         let place = "partition 3 at log index 991, written 42s ago";
-        let told = format!("stale by up to 2.1s; {place}");
-        assert_eq!(age(&as_of, &look), told);
+        let message = format!("stale by up to 2.1s; {place}");
+        assert_eq!(age(&as_of, &style), message);
         as_of.missing = vec![1, 4];
         let missing = "; omits partitions that are not on this node: 1, 4";
-        assert_eq!(age(&as_of, &look), told + missing);
+        assert_eq!(age(&as_of, &style), message + missing);
         as_of.age_ms = Some(0);
-        assert_eq!(age(&as_of, &look), format!("current; {place}{missing}"));
+        assert_eq!(age(&as_of, &style), format!("current; {place}{missing}"));
         as_of.age_ms = None;
-        assert!(age(&as_of, &look).contains("of unknown age"), "{}", age(&as_of, &look));
+        assert!(age(&as_of, &style).contains("of unknown age"), "{}", age(&as_of, &style));
     }
 }

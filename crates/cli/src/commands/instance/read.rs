@@ -232,7 +232,7 @@ pub(super) async fn wait(
 mod tests {
     use super::*;
     use crate::args::Form;
-    use crate::output::Look;
+    use crate::output::FormatOptions;
 
     #[test]
     fn a_table_shows_the_values_that_were_asked_for() {
@@ -241,7 +241,7 @@ mod tests {
         let text = output::format_item(
             &instance,
             &columns(true),
-            &Look { form: Form::Table, is_utc: false, now: None },
+            &FormatOptions { form: Form::Table, is_utc: false, now: None },
         );
         assert!(["41", "42"].into_iter().all(|value| text.contains(value)), "{text}");
     }

@@ -138,7 +138,7 @@ pub(super) async fn wait(
 
 /// What the cluster is doing; `None` if it waits for nothing but the operator.
 fn activity(job: &api::Recovery) -> Option<String> {
-    let doing = match job.stage {
+    let description = match job.stage {
         RecoveryStage::Sealing => "step 1 of 5: sealing the surviving replicas",
         RecoveryStage::Fencing => "step 2 of 5: waiting for the lost nodes' leases to expire",
         RecoveryStage::Staging => "step 3 of 5: building the new tables",
@@ -150,5 +150,5 @@ fn activity(job: &api::Recovery) -> Option<String> {
         | RecoveryStage::Done
         | RecoveryStage::Superseded => return None,
     };
-    Some(doing.to_owned())
+    Some(description.to_owned())
 }

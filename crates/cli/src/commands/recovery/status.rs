@@ -7,7 +7,7 @@ use api::{OpenRecovery, PartitionDiagnosis, RecoveryState, RecoveryStatus, Repli
 use crate::args::{Form, Global};
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Column, Document, Look, cell, column, wide};
+use crate::output::{self, Column, Document, FormatOptions, cell, column, wide};
 
 const PARTITIONS: &[Column<PartitionDiagnosis>] = &[
     column("PARTITION", |it, _| name(it)),
@@ -42,16 +42,16 @@ fn replica(ReplicaDiagnosis { node, state, log, witness, .. }: &ReplicaDiagnosis
 }
 
 pub(super) async fn show(global: &Global) -> Result<Exit, Failed> {
-    let (status, look) = (Client::of(global).send(api::show_recovery()).await?, Look::of(global));
-    match look.form {
-        Form::Table | Form::Wide => output::print(&report(&status, &look))?,
+    let (status, style) = (Client::of(global).send(api::show_recovery()).await?, FormatOptions::of(global));
+    match style.form {
+        Form::Table | Form::Wide => output::print(&report(&status, &style))?,
         Form::Json | Form::Jsonl => output::print_done(&status.json, global)?,
         Form::Ids => return output::show_list(&status, "partitions", &status.partitions, PARTITIONS, global),
     }
     Ok(Exit::Done)
 }
 
-fn report(status: &Document<RecoveryStatus>, look: &Look) -> String {
+fn report(status: &Document<RecoveryStatus>, style: &FormatOptions) -> String {
     let state = match status.state {
         RecoveryState::Ok => "every partition has a leader",
         RecoveryState::NoLeader => "some partitions have no leader; quorum loss is not declared",
@@ -64,14 +64,14 @@ fn report(status: &Document<RecoveryStatus>, look: &Look) -> String {
     let mut parts = vec![format!("{state} · seen from {} · nodes down: {down}\n", cell::plain(&status.node))];
     if !status.partitions.is_empty() {
         let rows = status.items("partitions", &status.partitions);
-        parts.push(output::format_list(&status.json, &rows, PARTITIONS, look));
+        parts.push(output::format_list(&status.json, &rows, PARTITIONS, style));
     }
-    if look.form == Form::Table {
+    if style.form == Form::Table {
         let reasons = BTreeSet::from_iter(status.partitions.iter().filter_map(|it| it.explanation.as_ref()));
         parts.push(reasons.iter().take(REASONS_MAX).map(|reason| cell::plain(reason) + "\n").collect());
     }
     if let Some(open) = status.recoveries.as_ref().filter(|open| !open.is_empty()) {
-        parts.push(output::format_list(&status.json, &status.items("recoveries", open), RECOVERIES, look));
+        parts.push(output::format_list(&status.json, &status.items("recoveries", open), RECOVERIES, style));
     }
     for (number, step) in (1_u32..).zip(&status.next) {
         let command =

@@ -87,9 +87,11 @@ pub(super) async fn finish(
         return Ok(Exit::Done);
     };
     let happened = format!("restore {} of {:?} failed: {}", job.id, job.hub, error.detail);
-    Err(Failed::told(Exit::Failure, &error.code, &happened, &error.next).not_happened(if done.is_empty() {
-        "no task hub was created or replaced".to_owned()
-    } else {
-        format!("only these task hubs were restored: {}", cell::list(done.iter().map(|job| &job.hub)))
-    }))
+    Err(Failed::from_server(Exit::Failure, &error.code, &happened, &error.next).not_happened(
+        if done.is_empty() {
+            "no task hub was created or replaced".to_owned()
+        } else {
+            format!("only these task hubs were restored: {}", cell::list(done.iter().map(|job| &job.hub)))
+        },
+    ))
 }

@@ -158,11 +158,11 @@ impl ChangeLink {
 }
 
 fn key(hub: &str) -> Key {
-    KeyBuilder::room(rows::LINK).text(hub).key()
+    KeyBuilder::table(rows::LINK).text(hub).key()
 }
 
 pub(super) fn links(tx: &Transaction<'_>) -> Loaded<Vec<LinkRow>> {
-    let page = tx.range(&Range::all(KeyBuilder::room(rows::LINK), usize::MAX))?;
+    let page = tx.range(&Range::all(KeyBuilder::table(rows::LINK), usize::MAX))?;
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }
 

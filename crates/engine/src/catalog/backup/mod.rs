@@ -145,7 +145,7 @@ impl State<'_> {
 
     fn set_default_backup(&mut self, command: &SetBackup) -> Loaded<Reply> {
         self.meta.backup_default = Some(command.clone()).filter(|it| !it.url.is_empty());
-        for (_, bytes) in self.tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))? {
+        for (_, bytes) in self.tx.range(&Range::all(KeyBuilder::table(rows::HUB), usize::MAX))? {
             let mut row: HubRow = decode(&bytes);
             self.inherit_backup(&mut row);
             self.store(&row)?;

@@ -13,11 +13,11 @@ use crate::rows::{Key, KeyBuilder, Loaded, Range, Transaction, decode};
 const RECEIPTS_MAX: usize = 100;
 
 fn key(id: u32) -> Key {
-    KeyBuilder::room(rows::RESTORE).small(id).key()
+    KeyBuilder::table(rows::RESTORE).small(id).key()
 }
 
 pub(super) fn jobs(tx: &Transaction<'_>) -> Loaded<Vec<RestoreJob>> {
-    let page = tx.range(&Range::all(KeyBuilder::room(rows::RESTORE), usize::MAX))?;
+    let page = tx.range(&Range::all(KeyBuilder::table(rows::RESTORE), usize::MAX))?;
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }
 

@@ -49,12 +49,12 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
     let mut findings = Vec::new();
     if cluster.absent.is_silent(node.id) {
         let has_failed = cluster.absent.failed.contains(&node.id);
-        let told = if has_failed {
+        let message = if has_failed {
             "its WAL has failed (OL-S001) or stalled (OL-S016)"
         } else {
             "unreachable from all other nodes"
         };
-        findings.push(Finding::own("silence", Health::Error, told.to_owned()));
+        findings.push(Finding::own("silence", Health::Error, message.to_owned()));
     }
     if cluster.absent.slow.contains(&node.id) {
         findings.push(Finding::own("disk", Health::Warning, "its disk is slow (OL-S008)".to_owned()));
@@ -63,8 +63,8 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
         findings.push(Finding::own("links", Health::Warning, "its links are slow (OL-5004)".to_owned()));
     }
     if node.is_over_capacity(held) {
-        let told = format!("it holds {held} replicas, which exceeds its capacity");
-        findings.push(Finding::own("capacity", Health::Warning, told));
+        let message = format!("it holds {held} replicas, which exceeds its capacity");
+        findings.push(Finding::own("capacity", Health::Warning, message));
     } else if node.unreserved_capacity().is_some_and(|limit| held > limit) {
         let detail = format!("it holds {held} replicas, which uses its failover reserve");
         findings.push(Finding::own("capacity", Health::Warning, detail));
@@ -75,23 +75,23 @@ fn of_node(cluster: Cluster<'_>, node: &NodeView, held: u32) -> Vec<Finding> {
 /// `hub`: none for the catalog.
 fn of_replicas(cluster: Cluster<'_>, hub: Option<&HubView>, placement: &PlacementView) -> Vec<Finding> {
     let on: Vec<NodeId> = placement.replicas.iter().map(|replica| replica.node).collect();
-    let (heard, all) = (on.iter().filter(|node| !cluster.absent.is_silent(**node)).count(), on.len());
-    let wish = hub.map(Requirements::of);
-    let lacks = wish
+    let (reachable, all) = (on.iter().filter(|node| !cluster.absent.is_silent(**node)).count(), on.len());
+    let requirements = hub.map(Requirements::of);
+    let lacks = requirements
         .or_else(|| Requirements::of_seeds(cluster.hubs))
         .into_iter()
-        .flat_map(|wish| warnings(cluster.nodes, &on, wish));
+        .flat_map(|requirements| warnings(cluster.nodes, &on, requirements));
     let mut findings: Vec<_> =
         lacks.map(|it| Finding::own("placement", Health::Warning, it.to_string())).collect();
-    if heard < all {
-        let (health, means) = if heard <= all / 2 {
+    if reachable < all {
+        let (health, means) = if reachable <= all / 2 {
             (Health::Error, ": no quorum")
-        } else if wish.is_some_and(|wish| heard < wish.min) {
+        } else if requirements.is_some_and(|requirements| reachable < requirements.min) {
             (Health::Error, ": below the minimum")
         } else {
             (Health::Warning, "")
         };
-        findings.push(Finding::own("replicas", health, format!("{heard} of {all} are reachable{means}")));
+        findings.push(Finding::own("replicas", health, format!("{reachable} of {all} are reachable{means}")));
     }
     findings
 }

@@ -99,7 +99,7 @@ impl About {
     fn key(&self) -> Key {
         let Subject { hub, partition, node } = self.subject;
         let subject =
-            KeyBuilder::room(rows::REPORT).small(hub).small(partition.unwrap_or(u32::MAX)).number(node);
+            KeyBuilder::table(rows::REPORT).small(hub).small(partition.unwrap_or(u32::MAX)).number(node);
         subject.bounded_text(&self.source).text(&self.property).key()
     }
 }
@@ -164,7 +164,7 @@ impl State<'_> {
 }
 
 fn all(tx: &Transaction) -> Loaded<Vec<Report>> {
-    let page = tx.range(&Range::all(KeyBuilder::room(rows::REPORT), usize::MAX))?;
+    let page = tx.range(&Range::all(KeyBuilder::table(rows::REPORT), usize::MAX))?;
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }
 

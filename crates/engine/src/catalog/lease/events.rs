@@ -17,21 +17,21 @@
 use super::record::{Lease, LeaseCause, LeaseChange, LeaseMove, Party};
 use crate::partition::command::Moment;
 use crate::partition::feed::Lifecycle;
-use crate::partition::feed::command::{LeaseEvent, LeasePlace, LeaseStands};
+use crate::partition::feed::command::{LeaseCursor, LeaseEvent, LeaseState};
 
 /// Returns the lease's current cursor and the events since the given one, oldest first, or `None`
 /// if it has not advanced. Without a cursor, returns only the starting point.
-pub fn news_of_lease(
+pub fn lease_events_since(
     lease: &Lease,
     changes: &[LeaseChange],
-    after: Option<LeasePlace>,
-) -> Option<(LeasePlace, Vec<LeaseEvent>)> {
-    let stands = match (&lease.moving, lease.unowned_since) {
-        (Some(_), _) => LeaseStands::Moving,
-        (None, None) => LeaseStands::Granted,
-        (None, Some(_)) => LeaseStands::Unowned,
+    after: Option<LeaseCursor>,
+) -> Option<(LeaseCursor, Vec<LeaseEvent>)> {
+    let state = match (&lease.moving, lease.unowned_since) {
+        (Some(_), _) => LeaseState::Moving,
+        (None, None) => LeaseState::Granted,
+        (None, Some(_)) => LeaseState::Unowned,
     };
-    let now = LeasePlace { epoch: lease.given().0, stands: stands.into() };
+    let now = LeaseCursor { epoch: lease.given().0, stands: state.into() };
     let Some(after) = after else { return Some((now, Vec::new())) };
     if now == after || now.of_move() < after.of_move() {
         return None;
@@ -40,31 +40,41 @@ pub fn news_of_lease(
     // Receipts newer than the record are left for the next call.
     for change in changes.iter().filter(|change| change.epoch <= lease.epoch) {
         if (change.epoch, false) > after.of_move() && change.before() != change.after() {
-            events.extend(told(begun(change.cause()), Some(change.began), &Told::from(change)));
+            events.extend(move_events(
+                begun(change.cause()),
+                Some(change.began),
+                &MoveEventFields::from(change),
+            ));
         }
         if (change.epoch, true) > after.of_move() {
-            events.extend(told(granted(change), Some(change.ended), &Told::from(change)));
+            events.extend(move_events(granted(change), Some(change.ended), &MoveEventFields::from(change)));
         }
     }
     if let Some(moving) = lease.moving.as_ref().filter(|moving| (moving.epoch, false) > after.of_move()) {
-        events.extend(told(begun(moving.cause()), Some(moving.began), &Told::from((lease, moving))));
+        events.extend(move_events(
+            begun(moving.cause()),
+            Some(moving.began),
+            &MoveEventFields::from((lease, moving)),
+        ));
     }
     let Lease { epoch, cause, by, .. } = lease;
     let (from, to) = (lease.party(), lease.party());
-    let stays = Told { epoch: *epoch, from, to, cause: *cause, by, operation: "" };
-    match (after.stands(), stands) {
-        (_, LeaseStands::Unowned) => events.extend(told(&[Lifecycle::Unowned], lease.unowned_since, &stays)),
-        // A move to another site has its own events.
-        (LeaseStands::Unowned, LeaseStands::Granted) if now.epoch == after.epoch => {
-            events.extend(told(&[Lifecycle::Acquired], None, &stays));
+    let stays = MoveEventFields { epoch: *epoch, from, to, cause: *cause, by, operation: "" };
+    match (after.stands(), state) {
+        (_, LeaseState::Unowned) => {
+            events.extend(move_events(&[Lifecycle::Unowned], lease.unowned_since, &stays))
         }
-        (_, LeaseStands::Moving | LeaseStands::Granted) => {}
+        // A move to another site has its own events.
+        (LeaseState::Unowned, LeaseState::Granted) if now.epoch == after.epoch => {
+            events.extend(move_events(&[Lifecycle::Acquired], None, &stays));
+        }
+        (_, LeaseState::Moving | LeaseState::Granted) => {}
     }
     Some((now, events))
 }
 
 /// What a move's events have in common.
-struct Told<'a> {
+struct MoveEventFields<'a> {
     epoch: u64,
     from: Party<'a>,
     to: Party<'a>,
@@ -73,21 +83,25 @@ struct Told<'a> {
     operation: &'a str,
 }
 
-impl<'a> From<&'a LeaseChange> for Told<'a> {
+impl<'a> From<&'a LeaseChange> for MoveEventFields<'a> {
     fn from(change: &'a LeaseChange) -> Self {
         let LeaseChange { epoch, cause, by, operation, .. } = change;
         Self { epoch: *epoch, from: change.before(), to: change.after(), cause: *cause, by, operation }
     }
 }
 
-impl<'a> From<(&'a Lease, &'a LeaseMove)> for Told<'a> {
+impl<'a> From<(&'a Lease, &'a LeaseMove)> for MoveEventFields<'a> {
     fn from((lease, moving): (&'a Lease, &'a LeaseMove)) -> Self {
         let LeaseMove { epoch, cause, by, operation, .. } = moving;
         Self { epoch: *epoch, from: lease.party(), to: moving.party(), cause: *cause, by, operation }
     }
 }
 
-fn told(kinds: &[Lifecycle], at: Option<Moment>, of: &Told<'_>) -> impl Iterator<Item = LeaseEvent> {
+fn move_events(
+    kinds: &[Lifecycle],
+    at: Option<Moment>,
+    of: &MoveEventFields<'_>,
+) -> impl Iterator<Item = LeaseEvent> {
     kinds.iter().map(move |what| LeaseEvent {
         what: (*what).into(),
         at,

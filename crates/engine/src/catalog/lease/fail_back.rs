@@ -16,7 +16,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Minutes of a day.
 const MINUTES: u32 = 24 * 60;
 /// Normal replication lag under load, in entries. A replica within it counts as caught up.
-const ON_THE_WAY: u64 = 1_000;
+const NORMAL_LAG_ENTRIES: u64 = 1_000;
 /// Maximum stability period: 7 days.
 const STABLE_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
 /// Size limit of the health check URL.
@@ -67,7 +67,7 @@ impl Window {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReturnFacts {
     /// How long it has been reachable.
-    pub heard_for: Duration,
+    pub reachable_for: Duration,
     /// Failbacks within the last day; see [`returns_of_lease`].
     pub returns: u32,
     /// Log entries that its replicas lack.
@@ -124,10 +124,10 @@ pub fn may_return<'a>(lease: &'a Lease, at: Timestamp, facts: &ReturnFacts) -> R
     let gates = [
         (Gate::Policy, *site != lease.owner),
         (Gate::Drained, !lease.policy.drained.contains(site)),
-        (Gate::Stable, facts.heard_for >= Duration::from_secs(wanted.stable_seconds.into())),
+        (Gate::Stable, facts.reachable_for >= Duration::from_secs(wanted.stable_seconds.into())),
         (Gate::Window, wanted.window.is_none_or(|window| window.has(at))),
         (Gate::Budget, facts.returns < wanted.returns_max),
-        (Gate::Behind, facts.behind <= ON_THE_WAY),
+        (Gate::Behind, facts.behind <= NORMAL_LAG_ENTRIES),
         (Gate::Workers, facts.objection != Some(Gate::Workers)),
         (Gate::Health, facts.objection != Some(Gate::Health)),
         (Gate::Approval, !wanted.is_approved_first || is_approved(lease, at)),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     const FINE: ReturnFacts =
-        ReturnFacts { heard_for: Duration::from_secs(600), returns: 1, behind: 0, objection: None };
+        ReturnFacts { reachable_for: Duration::from_secs(600), returns: 1, behind: 0, objection: None };
 
     #[test]
     fn failback_requires_every_gate_to_pass() {
@@ -215,9 +215,9 @@ mod tests {
         assert_eq!(may_return(&lease(), night, &FINE), Ok("west"));
         assert_eq!(may_return(&lease(), day, &FINE), Err(Gate::Window));
         let closed = [
-            (Gate::Stable, ReturnFacts { heard_for: Duration::from_secs(599), ..FINE }),
+            (Gate::Stable, ReturnFacts { reachable_for: Duration::from_secs(599), ..FINE }),
             (Gate::Budget, ReturnFacts { returns: 2, ..FINE }),
-            (Gate::Behind, ReturnFacts { behind: ON_THE_WAY + 1, ..FINE }),
+            (Gate::Behind, ReturnFacts { behind: NORMAL_LAG_ENTRIES + 1, ..FINE }),
             (Gate::Workers, ReturnFacts { objection: Some(Gate::Workers), ..FINE }),
             (Gate::Health, ReturnFacts { objection: Some(Gate::Health), ..FINE }),
         ];

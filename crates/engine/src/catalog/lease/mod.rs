@@ -36,14 +36,14 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 use crate::time::Timestamp;
 
 pub use command::{GrantLease, LogPosition, MoveLease, NoteOwner, NoteReturn, OpenWork, SetLeasePolicy};
-pub use events::news_of_lease;
+pub use events::lease_events_since;
 pub use fail_back::{FailBack, Gate, ReturnFacts, Window, may_return, returns_of_lease};
 pub(super) use moves::is_app;
 pub use record::{
     ActivityPlace, Lease, LeaseCause, LeaseChange, LeaseMove, LeasePolicy, LeaseReturn, OtherApps, Ownership,
     Party, PlaceRule, WorkerGrant,
 };
-pub use unknown_writes::{RecordUnknownWrites, UNSETTLED_MAX, UnknownWrite};
+pub use unknown_writes::{RecordUnknownWrites, UNKNOWN_WRITES_MAX, UnknownWrite};
 pub use workers::{FOLLOW_WORKERS_SINCE, MoveReason, NoteWorker};
 
 /// The number of most recent receipts kept per hub.
@@ -81,9 +81,9 @@ impl State<'_> {
             Err(refusal) => return Ok(Reply::Refused(refusal)),
         };
         if command.version != lease.version {
-            let is_again = !command.operation.is_empty()
+            let is_repeat = !command.operation.is_empty()
                 && lease.moving.as_ref().is_some_and(|moving| moving.operation == command.operation);
-            return Ok(if is_again { Reply::Lease(lease) } else { Reply::Refused(Refusal::LeaseChanged) });
+            return Ok(if is_repeat { Reply::Lease(lease) } else { Reply::Refused(Refusal::LeaseChanged) });
         }
         let app = moves::app(&lease, command);
         let refusal =
@@ -94,7 +94,7 @@ impl State<'_> {
         if command.to != lease.owner && !self.has_nodes(&command.to)? {
             return Ok(Reply::Refused(Refusal::SiteUnknown));
         }
-        if moves::is_kept_out(&lease, command) {
+        if moves::targets_drained_site(&lease, command) {
             return Ok(Reply::Refused(Refusal::SiteDrained));
         }
         let is_given_again = lease.moving.is_some() && mutants::active(mutants::LEASE_EPOCH_GIVEN_AGAIN);
@@ -109,17 +109,18 @@ impl State<'_> {
             return Ok(Reply::Refused(Refusal::NotFound));
         };
         let mut lease = lease_of(&self.tx, &row)?;
-        let said = (command.epoch, Party { site: &command.to, app: &command.app });
-        if (lease.epoch, lease.party()) == said {
+        let requested = (command.epoch, Party { site: &command.to, app: &command.app });
+        if (lease.epoch, lease.party()) == requested {
             return Ok(Reply::Lease(lease));
         }
-        let is_its = |moving: &LeaseMove| {
-            (moving.epoch, moving.party()) == said || mutants::active(mutants::LEASE_GRANTED_BY_AN_OLDER_MOVE)
+        let is_same_move = |moving: &LeaseMove| {
+            (moving.epoch, moving.party()) == requested
+                || mutants::active(mutants::LEASE_GRANTED_BY_AN_OLDER_MOVE)
         };
-        let Some(moved) = lease.moving.take().filter(is_its) else {
+        let Some(moved) = lease.moving.take().filter(is_same_move) else {
             return Ok(Reply::Refused(Refusal::LeaseChanged));
         };
-        self.keep_receipt(&lease, &moved, command)?;
+        self.store_receipt(&lease, &moved, command)?;
         let stays = moved.to == lease.owner;
         let granted = Lease {
             awaits_worker: if stays { lease.awaits_worker } else { moved.reason() == MoveReason::Forced },
@@ -241,7 +242,7 @@ impl State<'_> {
         if self.meta.nodes == 0 {
             return Ok(nodes::is_site(site));
         }
-        let nodes = self.tx.range(&Range::all(KeyBuilder::room(rows::NODE), usize::MAX))?;
+        let nodes = self.tx.range(&Range::all(KeyBuilder::table(rows::NODE), usize::MAX))?;
         let leads_there = |node: NodeRow| node.site == site && !node.witness;
         Ok(nodes.iter().any(|(_, bytes)| leads_there(decode(bytes))))
     }
@@ -252,7 +253,7 @@ impl State<'_> {
         Ok(lease)
     }
 
-    fn keep_receipt(&mut self, before: &Lease, moved: &LeaseMove, told: &GrantLease) -> Loaded<()> {
+    fn store_receipt(&mut self, before: &Lease, moved: &LeaseMove, grant: &GrantLease) -> Loaded<()> {
         let hub = HubId(before.hub);
         let kept = self.tx.range(&Range::all(lease_changes(hub), LEASE_CHANGES_MAX))?;
         if let Some((oldest, _)) = kept.first().filter(|_| kept.len() == LEASE_CHANGES_MAX) {
@@ -271,11 +272,11 @@ impl State<'_> {
             operation: moved.operation.clone(),
             began: moved.began,
             ended: self.at.into(),
-            pause_ms: told.pause_ms,
-            open: told.open.filter(|_| self.cluster_settings().edition() > 1),
+            pause_ms: grant.pause_ms,
+            open: grant.open.filter(|_| self.cluster_settings().edition() > 1),
             unsettled: Vec::new(),
             positions: if self.cluster_settings().edition() > 1 {
-                told.positions.clone()
+                grant.positions.clone()
             } else {
                 Vec::new()
             },
@@ -312,8 +313,8 @@ pub fn lease(rows: &WorkingSet, hub: HubId) -> Result<Option<Lease>, Needs> {
 /// The leases of all hubs, deleted ones too, in order of the hubs' names.
 pub fn leases(rows: &WorkingSet) -> Result<Vec<Lease>, Needs> {
     let tx = Transaction::new(rows);
-    tx.range(&Range::all(KeyBuilder::room(rows::LEASE), usize::MAX))?;
-    let hubs = tx.range(&Range::all(KeyBuilder::room(rows::HUB), usize::MAX))?;
+    tx.range(&Range::all(KeyBuilder::table(rows::LEASE), usize::MAX))?;
+    let hubs = tx.range(&Range::all(KeyBuilder::table(rows::HUB), usize::MAX))?;
     hubs.iter().map(|(_, bytes)| lease_of(&tx, &decode(bytes))).collect()
 }
 

@@ -81,7 +81,7 @@ pub(super) fn cannot_move(
 }
 
 /// Whether a move targets a drained site. A lease that is there, or moving back there, may stay.
-pub(super) fn is_kept_out(lease: &Lease, command: &MoveLease) -> bool {
+pub(super) fn targets_drained_site(lease: &Lease, command: &MoveLease) -> bool {
     use LeaseCause::{Created, Expired, FailBack, Failover, GivenUp, HandOver, Release, Renewed, TakeOver};
     let comes_anew = match command.cause() {
         HandOver | TakeOver | Release | FailBack | Failover => command.to != lease.owner,

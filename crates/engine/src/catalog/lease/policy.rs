@@ -19,22 +19,22 @@ const SILENCE_MS: std::ops::RangeInclusive<u32> = 1_000..=600_000;
 
 impl Lease {
     /// The lease of an undeleted hub with these sites drained; `None` if they already are.
-    pub fn kept_from(&self, sites: &[String]) -> Option<Self> {
+    pub fn with_drained_sites(&self, sites: &[String]) -> Option<Self> {
         let drained: BTreeSet<&String> = self.policy.drained.iter().chain(sites).collect();
         let policy = LeasePolicy { drained: drained.into_iter().cloned().collect(), ..self.policy.clone() };
-        let is_news = sites.iter().any(|site| !self.policy.drained.contains(site));
-        is_news.then(|| Self { policy, version: self.version + 1, returning: None, ..self.clone() })
+        let has_changed = sites.iter().any(|site| !self.policy.drained.contains(site));
+        has_changed.then(|| Self { policy, version: self.version + 1, returning: None, ..self.clone() })
     }
 }
 
 impl State<'_> {
     /// Drains additional sites for an undeleted hub, or returns a refusal.
-    pub(in crate::catalog) fn keep_from(
+    pub(in crate::catalog) fn drain_sites(
         &mut self,
         hub: &HubRow,
         sites: &[String],
     ) -> Loaded<Option<Refusal>> {
-        let Some(lease) = lease_of(&self.tx, hub)?.kept_from(sites) else { return Ok(None) };
+        let Some(lease) = lease_of(&self.tx, hub)?.with_drained_sites(sites) else { return Ok(None) };
         if lease.policy.flaw().is_some() {
             return Ok(Some(Refusal::LeaseInvalid));
         }
@@ -50,7 +50,7 @@ impl LeasePolicy {
             ("other_apps", OtherApps::try_from(self.other_apps).is_ok()),
             ("fail_back", fail_back::is_consistent(self)),
             ("activities", has_activities(self)),
-            ("grants", self.grants.len() <= PARTIES_MAX && self.grants.iter().all(names_somebody)),
+            ("grants", self.grants.len() <= PARTIES_MAX && self.grants.iter().all(has_subject)),
             (
                 "drained",
                 self.drained.len() <= PARTIES_MAX && self.drained.iter().all(|site| nodes::is_site(site)),
@@ -81,7 +81,7 @@ fn has_activities(policy: &LeasePolicy) -> bool {
 }
 
 /// A grant that names nothing would trust every worker.
-fn names_somebody(grant: &WorkerGrant) -> bool {
+fn has_subject(grant: &WorkerGrant) -> bool {
     let WorkerGrant { site, app } = grant;
     nodes::is_site(site) && moves::is_app(app) && (!site.is_empty() || !app.is_empty())
 }

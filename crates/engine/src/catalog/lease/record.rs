@@ -362,7 +362,7 @@ impl LeasePolicy {
     }
 
     /// Whether it has settings that edition 1 nodes would drop.
-    pub(crate) fn is_of_edition_2(&self) -> bool {
+    pub(crate) fn needs_edition_2(&self) -> bool {
         let is_gated = |wanted: &FailBack| wanted.is_approved_first || !wanted.ask.is_empty();
         self.silence_ms > 0
             || !self.grants.is_empty()
@@ -386,8 +386,8 @@ impl LeasePolicy {
         if let Some(place) = named(activity).or_else(|| named("*")) {
             return (place.rule(), &place.site);
         }
-        let is_every_sites = self.elsewhere.iter().any(|name| name == activity || name == "*");
-        (if is_every_sites { PlaceRule::EverySite } else { PlaceRule::Owner }, "")
+        let runs_anywhere = self.elsewhere.iter().any(|name| name == activity || name == "*");
+        (if runs_anywhere { PlaceRule::EverySite } else { PlaceRule::Owner }, "")
     }
 }
 

@@ -10,7 +10,7 @@ use crate::partition::command::Moment;
 use crate::rows::{Loaded, Range, decode};
 
 /// Maximum unknown writes per receipt, and per report from a node.
-pub const UNSETTLED_MAX: usize = 100;
+pub const UNKNOWN_WRITES_MAX: usize = 100;
 /// Size limit of an operation name.
 const VERB_BYTES_MAX: usize = 32;
 
@@ -40,20 +40,23 @@ pub struct RecordUnknownWrites {
     /// The lease epoch in which the writes were requested.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
-    /// At most [`UNSETTLED_MAX`].
+    /// At most [`UNKNOWN_WRITES_MAX`].
     #[prost(message, repeated, tag = "3")]
     pub writes: Vec<UnknownWrite>,
 }
 
 impl State<'_> {
     /// Repeating the command has no effect.
-    pub(in crate::catalog) fn note_unsettled(&mut self, command: &RecordUnknownWrites) -> Loaded<Reply> {
-        let edition = self.cluster_settings().edition();
+    pub(in crate::catalog) fn record_unknown_writes(
+        &mut self,
+        command: &RecordUnknownWrites,
+    ) -> Loaded<Reply> {
+        let cluster_version = self.cluster_settings().edition();
         let is_write = |write: &UnknownWrite| {
             (1..=VERB_BYTES_MAX).contains(&write.verb.len())
-                && InstanceId::parse_in(edition, &write.instance).is_ok()
+                && InstanceId::parse_in(cluster_version, &write.instance).is_ok()
         };
-        if command.writes.len() > UNSETTLED_MAX || !command.writes.iter().all(is_write) {
+        if command.writes.len() > UNKNOWN_WRITES_MAX || !command.writes.iter().all(is_write) {
             return Ok(Reply::Refused(Refusal::LeaseInvalid));
         }
         let hub = HubId(command.hub);
@@ -63,7 +66,7 @@ impl State<'_> {
             return Ok(Reply::Refused(Refusal::LeaseChanged));
         };
         for write in &command.writes {
-            if receipt.unsettled.len() < UNSETTLED_MAX && !receipt.unsettled.contains(write) {
+            if receipt.unsettled.len() < UNKNOWN_WRITES_MAX && !receipt.unsettled.contains(write) {
                 receipt.unsettled.push(write.clone());
             }
         }

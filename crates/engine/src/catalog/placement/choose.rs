@@ -14,7 +14,7 @@ use crate::mutants;
 
 /// The requirements of a search.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Sought<'a> {
+pub(super) struct SearchGoal<'a> {
     /// The level at which the loss of one domain must be tolerated.
     pub(super) level: Level,
     pub(super) target: usize,
@@ -24,23 +24,28 @@ pub(super) struct Sought<'a> {
     pub(super) policy: Option<&'a PlacementPolicy>,
 }
 
-impl<'a> Sought<'a> {
-    pub(super) fn of(wish: Requirements<'a>) -> Self {
-        Self { level: Level::of(wish.survive), target: wish.target, min: wish.min, policy: Some(wish.policy) }
+impl<'a> SearchGoal<'a> {
+    pub(super) fn of(requirements: Requirements<'a>) -> Self {
+        Self {
+            level: Level::of(requirements.survive),
+            target: requirements.target,
+            min: requirements.min,
+            policy: Some(requirements.policy),
+        }
     }
 }
 
 /// The cost of a choice, compared lexicographically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Cost {
-    pub(super) hard: Hard,
+    pub(super) hard: HardViolations,
     soft: [usize; 2],
     load: usize,
 }
 
 /// A choice's violations of the hard rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Hard {
+pub(super) struct HardViolations {
     /// Witnesses that add no fault tolerance: one of the next two rules fails anyway, or there are only two replicas.
     idle_witnesses: usize,
     /// Excess replicas in domains whose loss must leave a quorum.
@@ -99,8 +104,8 @@ pub(super) struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    pub(super) fn new(nodes: &'a [NodeView], loads: &Loads, sought: Sought, now: &[NodeId]) -> Self {
-        let Sought { level, target, min, policy } = sought;
+    pub(super) fn new(nodes: &'a [NodeView], loads: &Loads, sought: SearchGoal, now: &[NodeId]) -> Self {
+        let SearchGoal { level, target, min, policy } = sought;
         let (mut others, mut preferred) = (BTreeMap::new(), BTreeSet::new());
         let mut names: BTreeMap<(usize, &str), usize> = BTreeMap::new();
         let mut candidates: Vec<Candidate<'a>> = Vec::new();
@@ -151,7 +156,7 @@ impl<'a> Field<'a> {
     pub(super) fn without_silent(mut self, absent: &Absent) -> Self {
         let others = self.candidates.iter().filter(|it| !it.is_kept);
         self.barred.extend(others.filter_map(|it| Some((it.node.id, absent.bars(it.node.id)?))));
-        self.candidates.retain(|it| absent.lets_hold(it.node.id, it.is_kept));
+        self.candidates.retain(|it| absent.may_host(it.node.id, it.is_kept));
         self.silent = absent.nodes.keys().copied().collect();
         self.count = self.target.min(usable(&self.candidates));
         self.kept = self.candidates.iter().filter(|candidate| candidate.is_kept).count();
@@ -223,8 +228,8 @@ impl<'a> Field<'a> {
 
     /// Maps node ids to candidate indexes.
     pub(super) fn places(&self, nodes: &[NodeId]) -> Vec<usize> {
-        let is_meant = |candidate: &Candidate<'_>| nodes.contains(&candidate.node.id);
-        (0..self.len()).filter(|at| self.candidates.get(*at).is_some_and(is_meant)).collect()
+        let is_selected = |candidate: &Candidate<'_>| nodes.contains(&candidate.node.id);
+        (0..self.len()).filter(|at| self.candidates.get(*at).is_some_and(is_selected)).collect()
     }
 
     /// Maps candidate indexes to sorted node ids.
@@ -299,7 +304,7 @@ impl<'a> Field<'a> {
         let witnesses = usize::from(self.has_witness(chosen));
         let is_idle = majority + site > 0 || self.count <= 2;
         Cost {
-            hard: Hard {
+            hard: HardViolations {
                 idle_witnesses: if is_idle { witnesses } else { 0 },
                 majority,
                 site,

@@ -88,9 +88,9 @@ pub fn assess_tolerance(
         })
         .collect();
     groups.sort_by_key(|group| (group.losses, group.hub, group.partition));
-    let going = |placement: &&PlacementView| !is_fatal(lost(placement), placement.replicas.len());
+    let survives = |placement: &&PlacementView| !is_fatal(lost(placement), placement.replicas.len());
     let living: Vec<(&PlacementView, usize)> =
-        placements.iter().filter(going).map(|placement| (placement, lost(placement))).collect();
+        placements.iter().filter(survives).map(|placement| (placement, lost(placement))).collect();
     let is_free = |node: &&NodeView| node.state == NodeState::Active && !down.contains(&node.id);
     let spare = Spare { nodes: nodes.iter().filter(is_free).collect(), hubs, loads: loads(placements) };
     let levels =
@@ -119,8 +119,8 @@ impl Spare<'_> {
                 |node: &&NodeView| hub.is_none_or(|hub| barred(node, &hub.placement, &loads, &now).is_none());
             let (stay, mut others): (Vec<&NodeView>, Vec<&NodeView>) =
                 left.iter().copied().filter(may_hold).partition(|node| now.contains(&node.id));
-            let room = |node: &NodeView| node.room(loads.get(&node.id).copied().unwrap_or(0));
-            others.sort_by_cached_key(|node| Reverse(room(node)));
+            let capacity = |node: &NodeView| node.spare_capacity(loads.get(&node.id).copied().unwrap_or(0));
+            others.sort_by_cached_key(|node| Reverse(capacity(node)));
             let come = others.get(..now.len() - stay.len());
             come.into_iter().flatten().for_each(|node| *loads.entry(node.id).or_default() += 1);
             come.is_some()

@@ -47,9 +47,9 @@ pub struct HandOver {
 
 /// How many partitions each node leads, per hub and in total.
 #[derive(Debug, Default)]
-struct Led(BTreeMap<(Option<HubId>, NodeId), usize>);
+struct LeaderCounts(BTreeMap<(Option<HubId>, NodeId), usize>);
 
-impl Led {
+impl LeaderCounts {
     fn of(&self, hub: HubId, node: NodeId) -> (usize, usize) {
         let count = |of| self.0.get(&(of, node)).copied().unwrap_or(0);
         (count(Some(hub)), count(None))
@@ -80,14 +80,14 @@ impl Led {
 impl Leadership {
     /// The partitions that should be led elsewhere now.
     pub fn hand_overs(&self, placements: &[PlacementView]) -> Vec<HandOver> {
-        let mut led = Led::default();
+        let mut led = LeaderCounts::default();
         self.leaders.iter().for_each(|((hub, _), node)| led.add(*hub, *node));
         let mut steps: Vec<HandOver> = Vec::new();
-        let mut restless = BTreeSet::from([CATALOG]);
+        let mut unstable = BTreeSet::from([CATALOG]);
         for placement in placements {
             let group = (placement.hub, placement.partition);
             let Some(from) = self.leaders.get(&group).copied() else {
-                restless.insert(placement.hub);
+                unstable.insert(placement.hub);
                 continue;
             };
             if placement.hub == CATALOG && !self.slow.contains(&from) {
@@ -96,25 +96,25 @@ impl Leadership {
             let choices = self.choices(placement);
             let best = choices.iter().copied().min_by_key(|node| (led.of(placement.hub, *node), *node));
             if let Some(to) = best.filter(|_| !choices.contains(&from)) {
-                restless.insert(placement.hub);
+                unstable.insert(placement.hub);
                 led.note(HandOver { group, from, to });
                 steps.push(HandOver { group, from, to });
             }
         }
-        let mut calm: BTreeMap<HubId, Vec<&PlacementView>> = BTreeMap::new();
+        let mut stable: BTreeMap<HubId, Vec<&PlacementView>> = BTreeMap::new();
         for placement in
-            placements.iter().filter(|placement| self.is_calm && !restless.contains(&placement.hub))
+            placements.iter().filter(|placement| self.is_calm && !unstable.contains(&placement.hub))
         {
-            calm.entry(placement.hub).or_default().push(placement);
+            stable.entry(placement.hub).or_default().push(placement);
         }
-        for of_hub in calm.values() {
+        for of_hub in stable.values() {
             steps.extend(self.even_out(of_hub, &mut led));
         }
         steps
     }
 
     /// The next transfers that balance one hub's leaders.
-    fn even_out(&self, placements: &[&PlacementView], led: &mut Led) -> Vec<HandOver> {
+    fn even_out(&self, placements: &[&PlacementView], led: &mut LeaderCounts) -> Vec<HandOver> {
         let mut ways: Vec<HandOver> = placements.iter().flat_map(|placement| self.ways(placement)).collect();
         let best = || {
             let gains = ways.iter().filter_map(|way| Some((led.gain(*way)?, *way)));
@@ -136,8 +136,9 @@ impl Leadership {
             return [*held].into();
         }
         let quick = self.quick_majority(placement);
-        let wishes = [self.at_owner.get(&placement.hub), quick.as_ref(), self.preferred.get(&placement.hub)];
-        wishes
+        let preferences =
+            [self.at_owner.get(&placement.hub), quick.as_ref(), self.preferred.get(&placement.hub)];
+        preferences
             .into_iter()
             .flatten()
             .fold(fit, |fit, wanted| if fit.is_disjoint(wanted) { fit } else { &fit & wanted })
@@ -161,33 +162,33 @@ impl Leadership {
 
 #[cfg(test)]
 mod tests {
-    #![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
+    #![expect(clippy::indexing_slicing, reason = "a test fails by panicking")]
 
     use super::*;
-    use crate::catalog::placement::tests::{Dice, ids, placement};
+    use crate::catalog::placement::tests::{TestRng, ids, placement};
     use crate::id::PartitionId;
 
     /// Two hubs with random replicas and leaders.
-    fn random(dice: &mut Dice, nodes: u64, partitions: u32) -> (Vec<PlacementView>, Leadership) {
+    fn random(rng: &mut TestRng, nodes: u64, partitions: u32) -> (Vec<PlacementView>, Leadership) {
         let all: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
         let mut placements = Vec::new();
         let mut leadership = Leadership {
-            fit: all.iter().copied().filter(|_| dice.below(6) > 0).collect(),
+            fit: all.iter().copied().filter(|_| rng.below(6) > 0).collect(),
             is_calm: true,
             ..Leadership::default()
         };
         for (hub, partition) in (1..=2).flat_map(|hub| (0..partitions).map(move |at| (hub, at))) {
-            let begin = dice.below(all.len());
+            let begin = rng.below(all.len());
             let on: Vec<NodeId> = (0..3.min(all.len())).map(|at| all[(begin + at) % all.len()]).collect();
             let group = (HubId(hub), PartitionId(partition));
-            leadership.leaders.insert(group, on[dice.below(on.len())]);
-            if dice.below(5) == 0 {
-                leadership.held.insert(group, on[dice.below(on.len())]);
+            leadership.leaders.insert(group, on[rng.below(on.len())]);
+            if rng.below(5) == 0 {
+                leadership.held.insert(group, on[rng.below(on.len())]);
             }
             placements.push(placement(hub, partition, &on));
         }
-        if dice.below(2) == 0 {
-            let site = all.iter().copied().filter(|_| dice.below(2) == 0).collect();
+        if rng.below(2) == 0 {
+            let site = all.iter().copied().filter(|_| rng.below(2) == 0).collect();
             leadership.at_owner.insert(HubId(1), site);
         }
         (placements, leadership)
@@ -205,16 +206,16 @@ mod tests {
                 assert_eq!(leadership.leaders.insert(group, to), Some(from));
             }
         }
-        panic!("leaders move without end: {leadership:?}");
+        panic!("leader transfers do not terminate: {leadership:?}");
     }
 
     #[test]
     fn transfers_terminate_with_leaders_on_preferred_nodes() {
         for seed in 0..2_000 {
-            let mut dice = Dice(seed);
-            let (nodes, partitions) = (1 + dice.below(7), 1 + dice.below(12));
+            let mut rng = TestRng(seed);
+            let (nodes, partitions) = (1 + rng.below(7), 1 + rng.below(12));
             let (placements, mut leadership) =
-                random(&mut dice, nodes.try_into().unwrap(), partitions.try_into().unwrap());
+                random(&mut rng, nodes.try_into().unwrap(), partitions.try_into().unwrap());
             settle(&placements, &mut leadership);
             for placement in &placements {
                 let leader = leadership.leaders[&(placement.hub, placement.partition)];
@@ -233,7 +234,7 @@ mod tests {
             fit: ids(&[1, 2, 3]).into_iter().collect(),
             ..Leadership::default()
         };
-        assert_eq!(leadership.hand_overs(&placements), [], "not before it is calm");
+        assert_eq!(leadership.hand_overs(&placements), [], "not before it is stable");
         leadership.is_calm = true;
         assert_eq!(leadership.hand_overs(&placements).len(), 1);
         assert_eq!(settle(&placements, &mut leadership), 5);

@@ -21,7 +21,7 @@ pub struct NodeLiveness {
     since: BTreeMap<NodeId, Duration>,
     /// No replacement timeout starts before this time.
     counts_from: Duration,
-    looked_at: Duration,
+    checked_at: Duration,
     too_many: bool,
 }
 
@@ -32,18 +32,18 @@ impl NodeLiveness {
     }
 
     /// Records which nodes are reachable at `now`.
-    pub fn look(&mut self, nodes: &[NodeView], heard: &BTreeSet<NodeId>, now: Duration) {
+    pub fn observe(&mut self, nodes: &[NodeView], reachable: &BTreeSet<NodeId>, now: Duration) {
         let silent: BTreeSet<NodeId> =
-            nodes.iter().map(|node| node.id).filter(|node| !heard.contains(node)).collect();
+            nodes.iter().map(|node| node.id).filter(|node| !reachable.contains(node)).collect();
         self.since.retain(|node, _| silent.contains(node));
         for node in &silent {
             self.since.entry(*node).or_insert(now);
         }
         self.too_many = silent.len() * 2 >= nodes.len() && !mutants::active(mutants::HALF_REPLACED);
-        if self.too_many || self.looked_at + BLIND_MAX < now {
+        if self.too_many || self.checked_at + BLIND_MAX < now {
             self.counts_from = now;
         }
-        self.looked_at = now;
+        self.checked_at = now;
     }
 
     /// Returns the unresponsive nodes and their replacement deadlines.
@@ -53,7 +53,7 @@ impl NodeLiveness {
             replaced_at: (!self.too_many).then(|| self.counts_from.max(*since) + replace_after),
         };
         let nodes = self.since.iter().map(|(node, since)| (*node, absence(since))).collect();
-        Absent { at: self.looked_at, nodes, ..Absent::default() }
+        Absent { at: self.checked_at, nodes, ..Absent::default() }
     }
 }
 
@@ -104,7 +104,7 @@ impl Absent {
 
     /// Whether a node may hold a replica. A full node keeps those it has; an unresponsive one does
     /// until its deadline.
-    pub(super) fn lets_hold(&self, node: NodeId, holds_it: bool) -> bool {
+    pub(super) fn may_host(&self, node: NodeId, holds_it: bool) -> bool {
         let may_stay = holds_it || mutants::active(mutants::SILENT_CHOSEN);
         self.bars(node).is_none() || (may_stay && !self.is_replaced(node))
     }
@@ -127,10 +127,10 @@ mod tests {
 
         /// Observes once per second while `silent` are unresponsive, and returns the replaced
         /// nodes.
-        fn look(&mut self, seconds: std::ops::Range<u64>, silent: &[u64]) -> Vec<u64> {
-            let heard = (1..=5).filter(|id| !silent.contains(id)).map(NodeId).collect();
+        fn observe(&mut self, seconds: std::ops::Range<u64>, silent: &[u64]) -> Vec<u64> {
+            let reachable = (1..=5).filter(|id| !silent.contains(id)).map(NodeId).collect();
             for second in seconds {
-                self.0.look(&self.1, &heard, Duration::from_secs(second));
+                self.0.observe(&self.1, &reachable, Duration::from_secs(second));
             }
             let absent = self.0.absent(AFTER);
             assert_eq!(absent.nodes.keys().map(|node| node.0).collect::<Vec<u64>>(), silent);
@@ -141,38 +141,38 @@ mod tests {
     #[test]
     fn an_unresponsive_node_is_replaced_after_the_timeout() {
         let mut listener = Listener::new();
-        assert_eq!(listener.look(0..100, &[]), []);
-        assert_eq!(listener.look(100..160, &[4]), []);
-        assert_eq!(listener.look(160..161, &[4]), [4]);
-        assert_eq!(listener.look(161..220, &[4, 5]), [4], "each has its own time");
-        assert_eq!(listener.look(220..222, &[4, 5]), [4, 5]);
-        assert_eq!(listener.look(222..223, &[5]), [5], "one is back");
-        assert_eq!(listener.look(223..280, &[4, 5]), [5], "and has all its time again");
+        assert_eq!(listener.observe(0..100, &[]), []);
+        assert_eq!(listener.observe(100..160, &[4]), []);
+        assert_eq!(listener.observe(160..161, &[4]), [4]);
+        assert_eq!(listener.observe(161..220, &[4, 5]), [4], "each has its own timeout");
+        assert_eq!(listener.observe(220..222, &[4, 5]), [4, 5]);
+        assert_eq!(listener.observe(222..223, &[5]), [5], "one is back");
+        assert_eq!(listener.observe(223..280, &[4, 5]), [5], "its timeout restarts");
     }
 
     #[test]
     fn contact_between_observations_resets_the_timeout() {
         let mut listener = Listener::new();
-        assert_eq!(listener.look(0..50, &[4]), []);
+        assert_eq!(listener.observe(0..50, &[4]), []);
         listener.0.ends(NodeId(4));
-        assert_eq!(listener.look(50..100, &[4]), []);
-        assert_eq!(listener.look(100..111, &[4]), [4]);
+        assert_eq!(listener.observe(50..100, &[4]), []);
+        assert_eq!(listener.observe(100..111, &[4]), [4]);
     }
 
     #[test]
     fn the_timeout_does_not_run_while_half_of_the_nodes_are_unresponsive() {
         let mut listener = Listener::new();
-        assert_eq!(listener.look(0..1_000, &[3, 4, 5]), []);
+        assert_eq!(listener.observe(0..1_000, &[3, 4, 5]), []);
         assert_eq!(listener.0.absent(AFTER).nodes.get(&NodeId(3)).map(|it| it.replaced_at), Some(None));
-        assert_eq!(listener.look(1_000..1_059, &[4, 5]), [], "it began to count when the third came back");
-        assert_eq!(listener.look(1_059..1_060, &[4, 5]), [4, 5]);
+        assert_eq!(listener.observe(1_000..1_059, &[4, 5]), [], "it began to count when the third came back");
+        assert_eq!(listener.observe(1_059..1_060, &[4, 5]), [4, 5]);
     }
 
     #[test]
     fn a_gap_in_observations_restarts_the_timeout() {
         let mut listener = Listener::new();
-        assert_eq!(listener.look(0..50, &[4]), []);
-        assert_eq!(listener.look(500..559, &[4]), []);
-        assert_eq!(listener.look(559..561, &[4]), [4]);
+        assert_eq!(listener.observe(0..50, &[4]), []);
+        assert_eq!(listener.observe(500..559, &[4]), []);
+        assert_eq!(listener.observe(559..561, &[4]), [4]);
     }
 }

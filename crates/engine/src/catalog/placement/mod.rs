@@ -29,13 +29,13 @@ use crate::catalog::{CATALOG, HubView, NodeState, NodeView, PlacementPolicy, Pla
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::mutants;
 
-use choose::{Field, Sought};
+use choose::{Field, SearchGoal};
 pub use domains::{Level, all_in_one, only_named};
 pub use fault_tolerance::{DomainLoss, FaultTolerance, GroupTolerance, LevelTolerance, assess_tolerance};
 pub use leaders::{HandOver, Leadership};
 pub use liveness::{Absence, Absent, NodeLiveness};
 pub use moves::{
-    Blocked, Cluster, Move, Plan, Why, blocked_by, instead_of, is_short, next_moves, obstacle_to,
+    Blocked, Cluster, Move, MoveCause, Plan, blocked_by, instead_of, is_short, next_moves, obstacle_to,
     shortfall_of, weakened_by,
 };
 pub use refused::{NotPlaced, Passed, Warning, barred, warnings};
@@ -117,23 +117,28 @@ pub struct Placed {
 pub fn place(
     nodes: &[NodeView],
     loads: &Loads,
-    wish: Requirements,
+    requirements: Requirements,
     now: &[NodeId],
 ) -> Result<Placed, NotPlaced> {
-    let field = Field::new(nodes, loads, Sought::of(wish), now);
+    let field = Field::new(nodes, loads, SearchGoal::of(requirements), now);
     let passed = field.passed(nodes, &Absent::default());
     if !field.is_enough() {
-        return Err(NotPlaced::TooFew { needed: wish.min, of: nodes.len(), left: field.usable(), passed });
+        return Err(NotPlaced::TooFew {
+            needed: requirements.min,
+            of: nodes.len(),
+            left: field.usable(),
+            passed,
+        });
     }
-    let level = Level::of(wish.survive);
-    if !wish.one_domain_is_fine
+    let level = Level::of(requirements.survive);
+    if !requirements.one_domain_is_fine
         && let Some((domain, like)) = field.only_domain()
     {
         let (of, domain) = (nodes.len(), domain.to_owned());
         return Err(NotPlaced::OneDomain { level, domain, like: like.to_owned(), of, passed });
     }
     let chosen = field.choose();
-    let warnings = warnings(nodes, &field.nodes(&chosen), wish);
+    let warnings = warnings(nodes, &field.nodes(&chosen), requirements);
     Ok(Placed { nodes: field.nodes(&chosen), warnings })
 }
 
@@ -142,9 +147,9 @@ pub fn place(
 pub fn place_beside_catalog(
     nodes: &[NodeView],
     placements: &[PlacementView],
-    wish: Requirements,
+    requirements: Requirements,
 ) -> Option<NodeId> {
-    home(nodes, placements).filter(|_| wish.target >= THIRD && nodes.len() < THIRD)
+    home(nodes, placements).filter(|_| requirements.target >= THIRD && nodes.len() < THIRD)
 }
 
 /// The node with the catalog's only replica, if it may hold others.
@@ -166,7 +171,7 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
     let is_eligible = |node: &NodeView| !has_enough || is_seed_eligible(node);
     all.retain(|node| is_eligible(node));
     let mut able = all.clone();
-    able.retain(|node| absent.lets_hold(node.id, now.contains(&node.id)));
+    able.retain(|node| absent.may_host(node.id, now.contains(&node.id)));
     let kept = able.iter().filter(|node| now.contains(&node.id)).count();
     let kept = if kept.is_multiple_of(2) { kept.saturating_sub(1) } else { kept };
     let levels = refused::levels(nodes);
@@ -182,7 +187,7 @@ fn seeds_field<'a>(nodes: &'a [NodeView], loads: &Loads, now: &[NodeId], absent:
     let is_survived = |level: &Level| *level != Level::Site && seeds_that_survive(&all, *level).is_some();
     let outermost = levels.into_iter().rfind(is_survived);
     let level = outermost.unwrap_or(Level::Host);
-    let sought = Sought { level, target, min: 0, policy: None };
+    let sought = SearchGoal { level, target, min: 0, policy: None };
     Field::new(nodes, loads, sought, now).only_seeds(is_eligible).without_silent(absent)
 }
 
@@ -198,8 +203,8 @@ fn seeds_that_survive(nodes: &[&NodeView], level: Level) -> Option<usize> {
     nodes.iter().for_each(|node| *domains.entry(level.domain(node)).or_default() += 1);
     // No site failure affects nodes without a site.
     let elsewhere = if level == Level::Site { domains.remove("").unwrap_or(0) } else { 0 };
-    let room = |seeds: usize| domains.values().map(|size| (seeds / 2).min(*size)).sum::<usize>();
-    (SEEDS_MIN..=SEEDS_MAX).rev().step_by(2).find(|seeds| elsewhere + room(*seeds) >= *seeds)
+    let capacity = |seeds: usize| domains.values().map(|size| (seeds / 2).min(*size)).sum::<usize>();
+    (SEEDS_MIN..=SEEDS_MAX).rev().step_by(2).find(|seeds| elsewhere + capacity(*seeds) >= *seeds)
 }
 
 /// A group, for sets and maps.

@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use crate::catalog::placement::choose::{Field, Sought, without};
+use crate::catalog::placement::choose::{Field, SearchGoal, without};
 use crate::catalog::placement::refused::{NotPlaced, Warning, barred, warnings};
 use crate::catalog::placement::{
     Absence, Absent, CATALOG, Group, Loads, Requirements, THIRD, home, loads, place, seeds_field,
@@ -45,12 +45,12 @@ pub struct Move {
     /// The new nodes of its replicas.
     pub nodes: Vec<NodeId>,
     /// The reason for the move.
-    pub why: Why,
+    pub why: MoveCause,
 }
 
 /// The reason for a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Why {
+pub enum MoveCause {
     /// A node is draining, unresponsive for too long, or forbidden by the hub's policy.
     Leaves,
     /// There are too few replicas.
@@ -92,7 +92,7 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
     }
     let mut loads = loads(cluster.placements);
     let mut plan = Plan::default();
-    let mut groups: Vec<(Why, &PlacementView)> = Vec::new();
+    let mut groups: Vec<(MoveCause, &PlacementView)> = Vec::new();
     for placement in settled(cluster) {
         match urgency(cluster, &loads, placement) {
             Ok(Some(why)) => groups.push((why, placement)),
@@ -119,7 +119,7 @@ pub fn next_moves(cluster: Cluster<'_>, limit: usize) -> Plan {
             && let Some(nodes) = balance(cluster, &loads, placement)
         {
             note(&mut loads, placement, &nodes);
-            plan.moves.push(to(placement, nodes, Why::Balance));
+            plan.moves.push(to(placement, nodes, MoveCause::Balance));
         }
     }
     plan
@@ -135,7 +135,7 @@ pub fn instead_of(cluster: Cluster<'_>, placement: &PlacementView, node: NodeId)
 
 /// Whether a group needs another replica and a node is available for it.
 pub fn is_short(cluster: Cluster<'_>, placement: &PlacementView) -> bool {
-    urgency(cluster, &loads(cluster.placements), placement) == Ok(Some(Why::Missing))
+    urgency(cluster, &loads(cluster.placements), placement) == Ok(Some(MoveCause::Missing))
 }
 
 /// The replicas that would have no destination if this node were drained.
@@ -166,16 +166,22 @@ pub fn weakened_by(cluster: Cluster<'_>, node: NodeId) -> Vec<(HubId, PartitionI
         if !now.contains(&node) {
             return None;
         }
-        let (wish, after) = if placement.hub == CATALOG {
+        let (requirements, after) = if placement.hub == CATALOG {
             let field = seeds_field(&others, &loads, &now, cluster.absent);
             (Requirements::of_seeds(cluster.hubs)?, field.nodes(&field.choose()))
         } else {
             let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
-            let wish = Requirements { one_domain_is_fine: true, ..Requirements::of(hub) };
-            (wish, place(&counted_on(&others, &now, cluster.absent), &loads, wish, &now).ok()?.nodes)
+            let requirements = Requirements { one_domain_is_fine: true, ..Requirements::of(hub) };
+            (
+                requirements,
+                place(&counted_on(&others, &now, cluster.absent), &loads, requirements, &now).ok()?.nodes,
+            )
         };
         note(&mut loads, placement, &after);
-        let warning = newly_fatal(&warnings(cluster.nodes, &now, wish), warnings(&others, &after, wish))?;
+        let warning = newly_fatal(
+            &warnings(cluster.nodes, &now, requirements),
+            warnings(&others, &after, requirements),
+        )?;
         Some((placement.hub, placement.partition, warning))
     };
     cluster.placements.iter().filter_map(weakened).collect()
@@ -187,23 +193,30 @@ pub fn obstacle_to(cluster: Cluster<'_>, hub: &HubView, wanted: &HubView) -> Opt
     let mut loads = loads(cluster.placements);
     for placement in cluster.placements.iter().filter(|placement| placement.hub == hub.id) {
         let (partition, now) = (placement.partition, nodes_of(placement));
-        let (before, wish) = (Requirements::of(hub), Requirements::of(wanted));
-        let min = now.len().min(wish.target).max(if wish.min > before.min { wish.min } else { 0 });
-        let wish = Requirements { min, one_domain_is_fine: true, ..wish };
+        let (before, requirements) = (Requirements::of(hub), Requirements::of(wanted));
+        let min = now.len().min(requirements.target).max(if requirements.min > before.min {
+            requirements.min
+        } else {
+            0
+        });
+        let requirements = Requirements { min, one_domain_is_fine: true, ..requirements };
         // Drop unresponsive replicas first if there is a surplus.
         let mut stay = now.clone();
         stay.sort_by_key(|node| cluster.absent.is_silent(*node));
-        while stay.len() > wish.target && stay.pop_if(|node| cluster.absent.is_silent(*node)).is_some() {}
-        let after = match place(&counted_on(cluster.nodes, &stay, cluster.absent), &loads, wish, &now) {
+        while stay.len() > requirements.target
+            && stay.pop_if(|node| cluster.absent.is_silent(*node)).is_some()
+        {}
+        let after = match place(&counted_on(cluster.nodes, &stay, cluster.absent), &loads, requirements, &now)
+        {
             Ok(after) => after,
             Err(why) => return Some(format!("partition {partition}: {why}")),
         };
         // A partition that misses its required tolerance may still tolerate the loss of a node.
         let of_hosts =
-            |nodes| warnings(cluster.nodes, nodes, Requirements { survive: Survive::Host, ..wish });
+            |nodes| warnings(cluster.nodes, nodes, Requirements { survive: Survive::Host, ..requirements });
         let fatal = newly_fatal(&warnings(cluster.nodes, &now, before), after.warnings);
         if let Some(warning) = fatal.or_else(|| newly_fatal(&of_hosts(&now), of_hosts(&after.nodes))) {
-            let than = if wish.survive == before.survive { "" } else { " than requested" };
+            let than = if requirements.survive == before.survive { "" } else { " than requested" };
             return Some(format!("partition {partition} would tolerate fewer failures{than}: {warning}"));
         }
         note(&mut loads, placement, &after.nodes);
@@ -218,12 +231,12 @@ fn counted_on(nodes: &[NodeView], keep: &[NodeId], absent: &Absent) -> Vec<NodeV
 
 /// The first partition that would miss the `wanted` replica count, and the count that it would reach.
 pub fn shortfall_of(cluster: Cluster<'_>, wanted: &HubView) -> Option<(PartitionId, usize)> {
-    let (mut loads, wish) = (loads(cluster.placements), Requirements::of(wanted));
+    let (mut loads, requirements) = (loads(cluster.placements), Requirements::of(wanted));
     cluster.placements.iter().filter(|placement| placement.hub == wanted.id).find_map(|placement| {
-        let field = Field::new(cluster.nodes, &loads, Sought::of(wish), &nodes_of(placement));
+        let field = Field::new(cluster.nodes, &loads, SearchGoal::of(requirements), &nodes_of(placement));
         let after = field.nodes(&field.choose());
         note(&mut loads, placement, &after);
-        (after.len() < wish.target).then_some((placement.partition, after.len()))
+        (after.len() < requirements.target).then_some((placement.partition, after.len()))
     })
 }
 
@@ -240,7 +253,7 @@ fn settled(cluster: Cluster<'_>) -> impl Iterator<Item = &PlacementView> {
     cluster.placements.iter().filter(is_settled)
 }
 
-fn to(placement: &PlacementView, nodes: Vec<NodeId>, why: Why) -> Move {
+fn to(placement: &PlacementView, nodes: Vec<NodeId>, why: MoveCause) -> Move {
     let PlacementView { hub, partition, version, .. } = *placement;
     Move { hub, partition, version, nodes, why }
 }
@@ -262,48 +275,54 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
     if placement.hub == CATALOG {
         return Some(seeds_field(cluster.nodes, loads, &now, cluster.absent));
     }
-    let wish = Requirements::of(cluster.hubs.iter().find(|hub| hub.id == placement.hub)?);
-    let wish = if lacks_third(cluster, loads, wish, &now) {
-        Requirements { target: 1, min: 1, ..wish }
+    let requirements = Requirements::of(cluster.hubs.iter().find(|hub| hub.id == placement.hub)?);
+    let requirements = if lacks_third(cluster, loads, requirements, &now) {
+        Requirements { target: 1, min: 1, ..requirements }
     } else {
-        wish
+        requirements
     };
     let mut loads = Cow::Borrowed(loads);
     // A replica evicted for a rebuild has freed its slot, however full its node is.
-    let left =
-        cluster.nodes.iter().find(|node| now.len() < wish.target && placement.left.first() == Some(&node.id));
+    let left = cluster
+        .nodes
+        .iter()
+        .find(|node| now.len() < requirements.target && placement.left.first() == Some(&node.id));
     if let Some(NodeView { id, capacity: Some(capacity), .. }) = left {
         loads.to_mut().entry(*id).and_modify(|load| *load = capacity.saturating_sub(1).min(*load));
     }
-    Some(Field::new(cluster.nodes, &loads, Sought::of(wish), &now).without_silent(cluster.absent))
+    Some(Field::new(cluster.nodes, &loads, SearchGoal::of(requirements), &now).without_silent(cluster.absent))
 }
 
 /// Whether a group with a target of three or more should keep one replica until there is a third node. Two replicas
 /// tolerate no failure, so one grows directly to three, and two shrink to one in a two-node cluster. If the third node
 /// is unresponsive or draining, both stay.
-fn lacks_third(cluster: Cluster<'_>, loads: &Loads, wish: Requirements, now: &[NodeId]) -> bool {
+fn lacks_third(cluster: Cluster<'_>, loads: &Loads, requirements: Requirements, now: &[NodeId]) -> bool {
     let may_hold = |node: &&NodeView| {
         node.state == NodeState::Active
-            && cluster.absent.lets_hold(node.id, now.contains(&node.id))
-            && barred(node, wish.policy, loads, now).is_none()
+            && cluster.absent.may_host(node.id, now.contains(&node.id))
+            && barred(node, requirements.policy, loads, now).is_none()
     };
     let nodes = match now.len() {
         0 | 1 => cluster.nodes.iter().filter(may_hold).count(),
         2 => cluster.nodes.len(),
         _ => return false,
     };
-    wish.target >= THIRD && nodes < THIRD
+    requirements.target >= THIRD && nodes < THIRD
 }
 
 /// A group's most urgent reason to move, if any, or why the move is blocked.
-fn urgency(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Result<Option<Why>, Blocked> {
+fn urgency(
+    cluster: Cluster<'_>,
+    loads: &Loads,
+    placement: &PlacementView,
+) -> Result<Option<MoveCause>, Blocked> {
     let Some(field) = field(cluster, loads, placement) else { return Ok(None) };
     let (now, stays) = (nodes_of(placement), field.places(&nodes_of(placement)));
     let leaves = now.iter().find(|node| !field.nodes(&stays).contains(node));
     if let Some(node) = leaves {
         let may_go = field.open(&stays).next().is_some() || may_shrink(&field, now.len());
         if may_go && field.is_enough() {
-            return Ok(Some(Why::Leaves));
+            return Ok(Some(MoveCause::Leaves));
         }
         let (needed, of, left) = (now.len(), cluster.nodes.len(), field.usable());
         let why = NotPlaced::TooFew { needed, of, left, passed: field.passed(cluster.nodes, cluster.absent) };
@@ -311,11 +330,11 @@ fn urgency(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Re
         return Err(Blocked { hub, partition, node: *node, why });
     }
     Ok(if now.len() < field.count() {
-        Some(Why::Missing)
+        Some(MoveCause::Missing)
     } else if may_shrink(&field, now.len()) {
-        Some(Why::TooMany)
+        Some(MoveCause::TooMany)
     } else {
-        better(&field, &stays).map(|_| Why::Spread)
+        better(&field, &stays).map(|_| MoveCause::Spread)
     })
 }
 
@@ -327,7 +346,7 @@ fn may_shrink(field: &Field<'_>, now: usize) -> bool {
 
 /// A group's next step. Two surplus replicas are removed together to avoid an intermediate even count, half of which
 /// could be at one site.
-fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Option<(Why, Vec<NodeId>)> {
+fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Option<(MoveCause, Vec<NodeId>)> {
     let (why, nodes) = single_step(cluster, loads, placement)?;
     if nodes.len() >= placement.replicas.len() || !nodes.len().is_multiple_of(2) {
         return Some((why, nodes));
@@ -339,7 +358,11 @@ fn step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Optio
     Some((why, fewer.unwrap_or(nodes)))
 }
 
-fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -> Option<(Why, Vec<NodeId>)> {
+fn single_step(
+    cluster: Cluster<'_>,
+    loads: &Loads,
+    placement: &PlacementView,
+) -> Option<(MoveCause, Vec<NodeId>)> {
     let why = urgency(cluster, loads, placement).ok()??;
     let field = field(cluster, loads, placement)?;
     let now = nodes_of(placement);
@@ -348,10 +371,10 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
     // A group of fewer than three has no witness, whichever other node is leaving.
     let witness = placement.replicas.iter().find(|it| it.is_witness());
     if let Some(witness) = witness.filter(|_| field.target() < THIRD && may_shrink(&field, now.len())) {
-        return Some((Why::TooMany, now.into_iter().filter(|node| *node != witness.node).collect()));
+        return Some((MoveCause::TooMany, now.into_iter().filter(|node| *node != witness.node).collect()));
     }
     match why {
-        Why::Leaves => {
+        MoveCause::Leaves => {
             // Replace a lost replica first, because there may be only one spare node.
             let leave = now.iter().copied().filter(|node| !kept.contains(node));
             let absent = cluster.absent;
@@ -380,17 +403,19 @@ fn single_step(cluster: Cluster<'_>, loads: &Loads, placement: &PlacementView) -
                 Some(next) => other.nodes(&next),
                 None => field.nodes(&field.added(&field.places(&now))?),
             };
-            let comes = next.into_iter().find(|node| !kept.contains(node))?;
-            Some((if waits { Why::Missing } else { why }, others.chain([comes]).collect()))
+            let added = next.into_iter().find(|node| !kept.contains(node))?;
+            Some((if waits { MoveCause::Missing } else { why }, others.chain([added]).collect()))
         }
-        Why::Missing => Some((why, field.nodes(&more(&field, &stays)?))),
+        MoveCause::Missing => Some((why, field.nodes(&more(&field, &stays)?))),
         // Of two replicas, keep the one on the catalog's node, which the partition depends on anyway.
-        Why::TooMany => match home(cluster.nodes, cluster.placements).filter(|home| kept.contains(home)) {
-            Some(home) if placement.hub != CATALOG && field.target() == 1 => Some((why, vec![home])),
-            _ => Some((why, field.nodes(&field.dropped(&stays)?))),
-        },
-        Why::Spread => Some((why, field.nodes(&better(&field, &stays)?))),
-        Why::Balance => None,
+        MoveCause::TooMany => {
+            match home(cluster.nodes, cluster.placements).filter(|home| kept.contains(home)) {
+                Some(home) if placement.hub != CATALOG && field.target() == 1 => Some((why, vec![home])),
+                _ => Some((why, field.nodes(&field.dropped(&stays)?))),
+            }
+        }
+        MoveCause::Spread => Some((why, field.nodes(&better(&field, &stays)?))),
+        MoveCause::Balance => None,
     }
 }
 

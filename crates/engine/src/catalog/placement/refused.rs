@@ -86,7 +86,8 @@ pub fn barred(
     loads: &Loads,
     now: &[NodeId],
 ) -> Option<&'static str> {
-    let is_full = !now.contains(&node.id) && node.room(loads.get(&node.id).copied().unwrap_or(0)) == 0;
+    let is_full =
+        !now.contains(&node.id) && node.spare_capacity(loads.get(&node.id).copied().unwrap_or(0)) == 0;
     policy.keeps_off(&node.fault_domain).or(is_full.then_some("full"))
 }
 
@@ -134,17 +135,17 @@ impl fmt::Display for Warning {
 }
 
 /// The requirements that a placement on these nodes misses.
-pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], wish: Requirements) -> Vec<Warning> {
+pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], requirements: Requirements) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    let (placed, target) = (chosen.len(), wish.target);
+    let (placed, target) = (chosen.len(), requirements.target);
     if placed < target {
         warnings.push(Warning::FewReplicas { placed, target });
     }
     for node in nodes.iter().filter(|node| chosen.contains(&node.id)) {
-        let why = wish.policy.keeps_off(&node.fault_domain);
+        let why = requirements.policy.keeps_off(&node.fault_domain);
         warnings.extend(why.map(|is| Warning::Misplaced(Passed { node: node.name.clone(), is })));
     }
-    let level = Level::of(wish.survive);
+    let level = Level::of(requirements.survive);
     for (domain, replicas) in counts(nodes, chosen, level) {
         if is_fatal(replicas, placed) {
             let domain = domain.to_owned();

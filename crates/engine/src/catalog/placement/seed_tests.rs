@@ -1,11 +1,11 @@
 //! Tests the number and choice of catalog voters after rebalancing.
 
-#![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
+#![expect(clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::tests::{Dice, counts, hub, ids, is_active, node, placement, settle, topology};
+use super::tests::{TestRng, counts, hub, ids, is_active, node, placement, settle, topology};
 use super::*;
 use crate::catalog::health::{Kind, observed};
 use crate::time::Timestamp;
@@ -85,12 +85,12 @@ fn a_large_region_zone_rack_or_site_holds_no_quorum_of_seed_nodes() {
 fn the_catalog_tolerates_any_domain_loss_if_some_seed_node_count_can() {
     let mut fewer = 0;
     for seed in 0..500 {
-        let mut dice = Dice(seed);
+        let mut rng = TestRng(seed);
         let (mut nodes, mut seeds) = (Vec::new(), ids(&[1]));
-        for joins in topology(&mut dice, 14, false) {
+        for joins in topology(&mut rng, 14, false) {
             nodes.push(NodeView { state: NodeState::Active, ..joins });
             // Occasionally drain or resume a node.
-            let other = dice.below(3 * nodes.len());
+            let other = rng.below(3 * nodes.len());
             if let Some(other) = nodes.get_mut(other) {
                 other.state = if is_active(other) { NodeState::Draining } else { NodeState::Active };
             }
@@ -112,12 +112,12 @@ fn the_catalog_tolerates_any_domain_loss_if_some_seed_node_count_can() {
 fn unresponsive_nodes_or_regions_do_not_change_the_seed_set() {
     let absence = Absence { since: Duration::ZERO, replaced_at: Some(Duration::from_secs(60)) };
     for seed in 0..300 {
-        let mut dice = Dice(seed);
-        let mut nodes = topology(&mut dice, 14, seed % 2 == 0);
+        let mut rng = TestRng(seed);
+        let mut nodes = topology(&mut rng, 14, seed % 2 == 0);
         nodes.iter_mut().for_each(|node| node.state = NodeState::Active);
         let (placements, changing) = (&[placement(0, 0, &joined(&nodes))], &BTreeSet::new());
         for region in ["/r0", "/r1", "/r2", "none"] {
-            let silent = nodes.iter().filter(|it| it.fault_domain.starts_with(region) || dice.below(6) == 0);
+            let silent = nodes.iter().filter(|it| it.fault_domain.starts_with(region) || rng.below(6) == 0);
             let absent = &Absent { nodes: silent.map(|it| (it.id, absence)).collect(), ..Absent::default() };
             let plan = next_moves(Cluster { nodes: &nodes, hubs: &[], placements, changing, absent }, 9);
             assert_eq!(plan, Plan::default(), "seed {seed}: {absent:?}");
@@ -163,12 +163,12 @@ fn a_node_in_another_upgrade_domain_replaces_a_seed_node() {
 fn seed_nodes_spread_over_fault_and_upgrade_domains_in_any_join_order() {
     let matrices = [(1, 1, 3), (2, 2, 1), (3, 3, 1), (5, 5, 1), (3, 5, 2), (4, 2, 3), (2, 7, 1), (1, 2, 9)];
     for (seed, (rows, columns, each)) in (0..80).zip(matrices.into_iter().cycle()) {
-        let mut dice = Dice(seed);
+        let mut rng = TestRng(seed);
         let mut cells: Vec<_> =
             (0..rows * columns * each).map(|at| (at / each / columns, at / each % columns)).collect();
         // Each matrix is filled row by row at first.
         if seed >= 8 {
-            (1..cells.len()).for_each(|at| cells.swap(at, dice.below(at + 1)));
+            (1..cells.len()).for_each(|at| cells.swap(at, rng.below(at + 1)));
         }
         let at = |(id, (row, column))| node(id, &format!("/f{row}"), &format!("u{column}"), "");
         let nodes: Vec<NodeView> = (1..).zip(cells.iter().copied()).map(at).collect();
@@ -186,16 +186,16 @@ fn seed_nodes_spread_over_fault_and_upgrade_domains_in_any_join_order() {
 #[test]
 fn health_warns_if_seed_nodes_tolerate_less_than_a_hub_requires() {
     let (nodes, led) = (&lopsided(&[3, 1, 1], in_region), BTreeSet::from([(CATALOG, PartitionId(0))]));
-    let told = |seeds: &[u64], hubs: &[HubView]| -> Vec<String> {
+    let findings = |seeds: &[u64], hubs: &[HubView]| -> Vec<String> {
         let (placements, absent) = (&[placement(0, 0, &ids(seeds))], &Absent::default());
         let found = observed(Cluster { nodes, hubs, placements, changing: &BTreeSet::new(), absent }, &led);
         found[&Kind::Catalog.into()].iter().map(|finding| finding.description.clone()).collect()
     };
     let (all, mut hubs) = ([1, 2, 3, 4, 5], [hub(1, Survive::Host, 3), hub(2, Survive::Region, 3)]);
-    assert_eq!(told(&all, &hubs), ["losing the region /a would lose 3 of 5 replicas, leaving no quorum"]);
-    assert!(told(&[1, 4, 5], &hubs).is_empty());
+    assert_eq!(findings(&all, &hubs), ["losing the region /a would lose 3 of 5 replicas, leaving no quorum"]);
+    assert!(findings(&[1, 4, 5], &hubs).is_empty());
     hubs[1].deleted = Some(Timestamp::ZERO);
-    assert!(told(&all, &hubs).is_empty());
+    assert!(findings(&all, &hubs).is_empty());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //!
 //! Feasibility is computed independently or by exhaustive search.
 
-#![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
+#![expect(clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +14,9 @@ use crate::id::fmix64;
 use crate::time::Timestamp;
 
 /// Small and deterministic: the same seed gives the same run.
-pub(super) struct Dice(pub(super) u64);
+pub(super) struct TestRng(pub(super) u64);
 
-impl Dice {
+impl TestRng {
     pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         usize::try_from(fmix64(self.0) >> 8).unwrap() % bound
@@ -41,7 +41,7 @@ pub(in crate::catalog) fn node(id: u64, domain: &str, upgrade: &str, site: &str)
     }
 }
 
-fn wish(survive: Survive, target: usize) -> Requirements<'static> {
+fn requirements(survive: Survive, target: usize) -> Requirements<'static> {
     Requirements { survive, target, min: 1, one_domain_is_fine: true, policy: PlacementPolicy::ANYWHERE }
 }
 
@@ -50,23 +50,23 @@ pub(super) fn ids(numbers: &[u64]) -> Vec<NodeId> {
 }
 
 /// Up to `nodes_max` nodes in up to three regions of up to three zones of up to two racks.
-pub(super) fn topology(dice: &mut Dice, nodes_max: usize, sites: bool) -> Vec<NodeView> {
-    let (regions, zones, racks) = (1 + dice.below(3), 1 + dice.below(3), 1 + dice.below(2));
-    let count = 1 + dice.below(nodes_max);
+pub(super) fn topology(rng: &mut TestRng, nodes_max: usize, sites: bool) -> Vec<NodeView> {
+    let (regions, zones, racks) = (1 + rng.below(3), 1 + rng.below(3), 1 + rng.below(2));
+    let count = 1 + rng.below(nodes_max);
     let ids = 1..=u64::try_from(count).unwrap();
     ids.map(|id| {
-        let region = dice.below(regions);
-        let domain = format!("/r{region}/z{}/k{}", dice.below(zones), dice.below(racks));
-        let site = if sites { format!("s{}", dice.below(3)) } else { String::new() };
-        let mut node = node(id, &domain, &format!("u{}", dice.below(3)), &site);
-        node.state = if dice.below(8) == 0 { NodeState::Draining } else { NodeState::Active };
+        let region = rng.below(regions);
+        let domain = format!("/r{region}/z{}/k{}", rng.below(zones), rng.below(racks));
+        let site = if sites { format!("s{}", rng.below(3)) } else { String::new() };
+        let mut node = node(id, &domain, &format!("u{}", rng.below(3)), &site);
+        node.state = if rng.below(8) == 0 { NodeState::Draining } else { NodeState::Active };
         node
     })
     .collect()
 }
 
-fn survive(dice: &mut Dice) -> Survive {
-    [Survive::Host, Survive::Zone, Survive::Region][dice.below(3)]
+fn survive(rng: &mut TestRng) -> Survive {
+    [Survive::Host, Survive::Zone, Survive::Region][rng.below(3)]
 }
 
 /// How many of these nodes are in each domain of a level.
@@ -90,18 +90,19 @@ pub(super) fn is_active(node: &NodeView) -> bool {
 /// size would.
 fn majority_stays(nodes: &[NodeView], chosen: &[NodeId], level: Level) -> (bool, bool) {
     let per_domain = (chosen.len() - 1) / 2;
-    let room: usize = counts(nodes, is_active, level).into_values().map(|free| free.min(per_domain)).sum();
+    let capacity: usize =
+        counts(nodes, is_active, level).into_values().map(|free| free.min(per_domain)).sum();
     let mut lost = counts(nodes, |node| chosen.contains(&node.id), level).into_values();
-    (lost.all(|lost| lost <= per_domain), room >= chosen.len())
+    (lost.all(|lost| lost <= per_domain), capacity >= chosen.len())
 }
 
 #[test]
 fn any_domain_loss_leaves_a_quorum_if_feasible() {
     let mut allowed = 0;
     for seed in 0..3_000 {
-        let mut dice = Dice(seed);
-        let nodes = topology(&mut dice, 14, seed % 3 == 0);
-        let wish = wish(survive(&mut dice), 1 + dice.below(9));
+        let mut rng = TestRng(seed);
+        let nodes = topology(&mut rng, 14, seed % 3 == 0);
+        let wish = requirements(survive(&mut rng), 1 + rng.below(9));
         let Ok(placed) = place(&nodes, &Loads::new(), wish, &[]) else { continue };
         let chosen = |node: &NodeView| placed.nodes.contains(&node.id);
         let count = wish.target.min(nodes.iter().filter(|node| is_active(node)).count());
@@ -121,7 +122,7 @@ fn any_domain_loss_leaves_a_quorum_if_feasible() {
 fn placement_among_300_nodes_tolerates_region_loss() {
     let at = |id: u64| format!("/r{}/z{}", id % 3, id / 3 % 3);
     let nodes: Vec<NodeView> = (1..=300).map(|id| node(id, &at(id), &format!("u{}", id % 5), "")).collect();
-    let replicas = place(&nodes, &Loads::new(), wish(Survive::Region, 5), &[]).unwrap().nodes;
+    let replicas = place(&nodes, &Loads::new(), requirements(Survive::Region, 5), &[]).unwrap().nodes;
     for (chosen, count) in [(replicas, 5), (seed_tests::settled(&nodes, &ids(&[1])), 9)] {
         assert_eq!(chosen.len(), count);
         assert_eq!(majority_stays(&nodes, &chosen, Level::of(Survive::Region)), (true, true), "{chosen:?}");
@@ -131,18 +132,18 @@ fn placement_among_300_nodes_tolerates_region_loss() {
 #[test]
 fn replicas_are_spread_evenly_at_each_level() {
     for seed in 0..3_000 {
-        let mut dice = Dice(seed);
-        let nodes = topology(&mut dice, 14, false);
-        let wish = wish(Survive::Host, 1 + dice.below(9));
+        let mut rng = TestRng(seed);
+        let nodes = topology(&mut rng, 14, false);
+        let wish = requirements(Survive::Host, 1 + rng.below(9));
         let Ok(placed) = place(&nodes, &Loads::new(), wish, &[]) else { continue };
         let chosen = |node: &NodeView| placed.nodes.contains(&node.id);
         for depth in 1..=3 {
             let free = counts(&nodes, is_active, Level::Domain(depth));
             let held = counts(&nodes, chosen, Level::Domain(depth));
             let held = |domain: &str| held.get(domain).copied().unwrap_or(0);
-            for (one, room) in &free {
+            for (one, capacity) in &free {
                 for other in free.keys().filter(|other| prefix(other, depth - 1) == prefix(one, depth - 1)) {
-                    let is_full = held(one) == *room;
+                    let is_full = held(one) == *capacity;
                     assert!(is_full || held(other) <= held(one) + 1, "seed {seed}: {placed:?} of {nodes:?}");
                 }
             }
@@ -153,10 +154,10 @@ fn replicas_are_spread_evenly_at_each_level() {
 #[test]
 fn no_site_holds_a_quorum_if_feasible() {
     for seed in 0..400 {
-        let mut dice = Dice(seed);
-        let nodes = topology(&mut dice, 9, true);
-        let wish = wish(survive(&mut dice), 1 + dice.below(5));
-        let field = Field::new(&nodes, &Loads::new(), Sought::of(wish), &[]);
+        let mut rng = TestRng(seed);
+        let nodes = topology(&mut rng, 9, true);
+        let wish = requirements(survive(&mut rng), 1 + rng.below(5));
+        let field = Field::new(&nodes, &Loads::new(), SearchGoal::of(wish), &[]);
         let found = field.cost(&field.choose()).hard;
         let all = 0..1_u32 << field.len();
         let sets = all.filter(|set| usize::try_from(set.count_ones()) == Ok(field.count()));
@@ -174,9 +175,9 @@ fn no_site_holds_a_quorum_if_feasible() {
 #[test]
 fn a_good_placement_is_kept() {
     for seed in 0..1_000 {
-        let mut dice = Dice(seed);
-        let nodes = topology(&mut dice, 14, seed % 2 == 0);
-        let wish = wish(survive(&mut dice), 1 + dice.below(9));
+        let mut rng = TestRng(seed);
+        let nodes = topology(&mut rng, 14, seed % 2 == 0);
+        let wish = requirements(survive(&mut rng), 1 + rng.below(9));
         let Ok(placed) = place(&nodes, &Loads::new(), wish, &[]) else { continue };
         let busy: Loads = placed.nodes.iter().map(|node| (*node, 100)).collect();
         assert_eq!(place(&nodes, &busy, wish, &placed.nodes).unwrap(), placed, "seed {seed}");
@@ -187,27 +188,30 @@ fn a_good_placement_is_kept() {
 fn ties_prefer_low_load_and_distinct_upgrade_domains() {
     let nodes: Vec<NodeView> = (1..=6).map(|id| node(id, "", if id < 4 { "u1" } else { "u2" }, "")).collect();
     let loads: Loads = [(NodeId(1), 5), (NodeId(2), 1), (NodeId(4), 9), (NodeId(5), 3)].into();
-    let placed = place(&nodes, &loads, wish(Survive::Host, 3), &[]).unwrap();
+    let placed = place(&nodes, &loads, requirements(Survive::Host, 3), &[]).unwrap();
     assert_eq!(placed.nodes, ids(&[2, 3, 6]));
-    assert_eq!(place(&nodes, &loads, wish(Survive::Host, 3), &ids(&[4])).unwrap().nodes, ids(&[3, 4, 6]));
+    assert_eq!(
+        place(&nodes, &loads, requirements(Survive::Host, 3), &ids(&[4])).unwrap().nodes,
+        ids(&[3, 4, 6])
+    );
 }
 
 #[test]
 fn a_failed_placement_explains_why_nodes_were_excluded() {
     let mut nodes: Vec<NodeView> = (1..=3).map(|id| node(id, "/eu/1", "", "")).collect();
     nodes[2].state = NodeState::Draining;
-    let told = |wish| place(&nodes, &Loads::new(), wish, &[]).map_err(|why| why.to_string());
-    let few = told(Requirements { min: 3, ..wish(Survive::Host, 3) });
+    let describe = |wish| place(&nodes, &Loads::new(), wish, &[]).map_err(|why| why.to_string());
+    let few = describe(Requirements { min: 3, ..requirements(Survive::Host, 3) });
     assert_eq!(
         few.unwrap_err(),
         "3 replicas need one node each, but only 2 of 3 nodes are eligible: \"n3\" is draining"
     );
-    let one = told(Requirements { one_domain_is_fine: false, ..wish(Survive::Zone, 2) });
+    let one = describe(Requirements { one_domain_is_fine: false, ..requirements(Survive::Zone, 2) });
     assert_eq!(
         one.unwrap_err(),
         "2 of 3 nodes are in one zone, /eu/1, including \"n1\": losing it would lose every replica: \"n3\" is draining"
     );
-    let placed = told(wish(Survive::Zone, 3)).unwrap();
+    let placed = describe(requirements(Survive::Zone, 3)).unwrap();
     let warnings: Vec<String> = placed.warnings.iter().map(ToString::to_string).collect();
     assert_eq!(
         warnings,
@@ -271,9 +275,9 @@ pub(super) fn settle(
             return plan;
         }
         for step in plan.moves {
-            let is_it =
+            let is_match =
                 |other: &&mut PlacementView| (other.hub, other.partition) == (step.hub, step.partition);
-            let target = placements.iter_mut().find(is_it).unwrap();
+            let target = placements.iter_mut().find(is_match).unwrap();
             let before: BTreeSet<NodeId> = target.replicas.iter().map(|replica| replica.node).collect();
             let after: BTreeSet<NodeId> = step.nodes.iter().copied().collect();
             assert_eq!(after.len(), step.nodes.len(), "seed {seed}: {step:?}");
@@ -285,23 +289,26 @@ pub(super) fn settle(
             assert!(stays_odd || step.hub.0 != 0, "seed {seed}: {step:?} from {before:?}");
             assert!(is_step, "seed {seed}: {step:?} from {before:?}");
             // Only a surplus replica is removed without a replacement.
-            assert!(gone <= new || step.why == Why::TooMany || step.why == Why::Leaves, "seed {seed}");
+            assert!(
+                gone <= new || step.why == MoveCause::TooMany || step.why == MoveCause::Leaves,
+                "seed {seed}"
+            );
             assert_eq!(step.version, target.version);
             let moved = placement(step.hub.0, step.partition.0, &step.nodes);
             *target = PlacementView { version: target.version + 1, ..moved };
         }
     }
-    panic!("seed {seed}: moves without end");
+    panic!("seed {seed}: moves do not terminate");
 }
 
 #[test]
 fn rebalancing_terminates_and_empties_a_draining_node_or_reports_why_not() {
     for seed in 0..150 {
-        let mut dice = Dice(seed);
-        let mut nodes = topology(&mut dice, 9, seed % 2 == 0);
+        let mut rng = TestRng(seed);
+        let mut nodes = topology(&mut rng, 9, seed % 2 == 0);
         nodes.iter_mut().for_each(|node| node.state = NodeState::Active);
         let hubs: Vec<HubView> =
-            [1, 2].map(|id| hub(id, survive(&mut dice), u32::try_from(1 + dice.below(5)).unwrap())).to_vec();
+            [1, 2].map(|id| hub(id, survive(&mut rng), u32::try_from(1 + rng.below(5)).unwrap())).to_vec();
         let mut placements = vec![placement(0, 0, &ids(&[1]))];
         for partition in 0..4 {
             placements.push(placement(1, partition, &ids(&[1])));
@@ -319,7 +326,7 @@ fn rebalancing_terminates_and_empties_a_draining_node_or_reports_why_not() {
         let expected: Vec<usize> = (0..4).flat_map(|_| hubs.iter().map(full)).collect();
         assert_eq!(counts(&placements[1..]), expected, "seed {seed}");
         assert_eq!(placements[0].replicas.len(), seed_tests::best(&nodes).1, "seed {seed}");
-        let leaves = dice.below(nodes.len());
+        let leaves = rng.below(nodes.len());
         let leaver = nodes[leaves].id;
         let changing = BTreeSet::new();
         let cluster = Cluster {
@@ -342,16 +349,16 @@ fn rebalancing_terminates_and_empties_a_draining_node_or_reports_why_not() {
 fn rebalancing_terminates_and_avoids_forbidden_and_full_nodes() {
     let mut moved = 0;
     for seed in 0..300 {
-        let mut dice = Dice(seed);
-        let mut nodes = topology(&mut dice, 9, seed % 2 == 0);
-        let mut hubs = [hub(1, survive(&mut dice), 3)];
+        let mut rng = TestRng(seed);
+        let mut nodes = topology(&mut rng, 9, seed % 2 == 0);
+        let mut hubs = [hub(1, survive(&mut rng), 3)];
         let mut placements: Vec<_> = (0..6).map(|partition| placement(1, partition, &ids(&[1]))).collect();
         settle(seed, &nodes, &hubs, &mut placements);
         let before = loads(&placements);
         for node in &mut nodes {
-            node.capacity = u32::try_from(dice.below(12)).ok().filter(|capacity| *capacity < 6);
+            node.capacity = u32::try_from(rng.below(12)).ok().filter(|capacity| *capacity < 6);
         }
-        let mut zone = || format!("/r{}/z{}", dice.below(3), dice.below(3));
+        let mut zone = || format!("/r{}/z{}", rng.below(3), rng.below(3));
         let required = if seed % 3 == 0 { vec!["/r0".to_owned(), zone()] } else { Vec::new() };
         hubs[0].placement =
             PlacementPolicy { required, invalid: vec![zone()], preferred_leader: Some(zone()) };
@@ -362,8 +369,11 @@ fn rebalancing_terminates_and_avoids_forbidden_and_full_nodes() {
             let [had, has] = [&before, &after].map(|loads| loads.get(&node.id).copied().unwrap_or(0));
             let is_barred = hubs[0].placement.bars(&node.fault_domain).is_some();
             assert!(has <= had || !(is_barred || node.is_over_capacity(has)), "seed {seed}: {node:?}");
-            let told = u32::try_from(plan.blocked.len()).unwrap();
-            assert!(!is_barred || has <= told, "seed {seed}: {node:?} keeps replicas without a word");
+            let blocked_count = u32::try_from(plan.blocked.len()).unwrap();
+            assert!(
+                !is_barred || has <= blocked_count,
+                "seed {seed}: {node:?} keeps replicas without a warning"
+            );
         }
     }
     assert!(moved > 100, "{moved} layouts changed");
@@ -376,7 +386,11 @@ fn a_two_node_cluster_can_lose_one_node_and_drain_either() {
     // A partition that an older version placed on both nodes shrinks to the catalog's node, regardless of load.
     let mut placements = [placement(0, 0, &ids(&[1])), on(&[1, 2]), placement(1, 1, &ids(&[1]))];
     assert_eq!(place_beside_catalog(&nodes, &placements, Requirements::of(&hubs[0])), Some(NodeId(1)));
-    assert_eq!(place_beside_catalog(&nodes, &placements, wish(Survive::Host, 2)), None, "somebody wants two");
+    assert_eq!(
+        place_beside_catalog(&nodes, &placements, requirements(Survive::Host, 2)),
+        None,
+        "two were requested"
+    );
     settle(0, &nodes, &hubs, &mut placements);
     assert!(placements.iter().all(|it| it.replicas.len() == 1 && it.replicas[0].node == NodeId(1)));
     for (leaves, stays) in [(0, 2), (1, 1)] {
@@ -487,14 +501,14 @@ fn a_group_that_is_changing_is_left_alone() {
 #[test]
 fn fault_tolerance_analysis_matches_losing_each_domain_and_each_pair() {
     for seed in 0..300 {
-        let mut dice = Dice(seed);
-        let nodes = topology(&mut dice, 9, seed % 2 == 0);
-        let random = |dice: &mut Dice| -> Vec<NodeId> {
-            let some: BTreeSet<usize> = (0..=dice.below(5)).map(|_| dice.below(nodes.len())).collect();
+        let mut rng = TestRng(seed);
+        let nodes = topology(&mut rng, 9, seed % 2 == 0);
+        let random = |rng: &mut TestRng| -> Vec<NodeId> {
+            let some: BTreeSet<usize> = (0..=rng.below(5)).map(|_| rng.below(nodes.len())).collect();
             some.into_iter().map(|at| nodes[at].id).collect()
         };
-        let placements: Vec<PlacementView> = (0..3).map(|at| placement(1, at, &random(&mut dice))).collect();
-        let down: BTreeSet<NodeId> = random(&mut dice).into_iter().take(dice.below(2)).collect();
+        let placements: Vec<PlacementView> = (0..3).map(|at| placement(1, at, &random(&mut rng))).collect();
+        let down: BTreeSet<NodeId> = random(&mut rng).into_iter().take(rng.below(2)).collect();
         let found = assess_tolerance(&nodes, &[], &placements, &down);
         let stopped = |lost: &dyn Fn(NodeId) -> bool| -> BTreeSet<u32> {
             let ends = |placement: &&PlacementView| {
@@ -511,8 +525,8 @@ fn fault_tolerance_analysis_matches_losing_each_domain_and_each_pair() {
             let names: Vec<&str> = level.domains.iter().map(|loss| loss.domain.as_str()).collect();
             for loss in &level.domains {
                 let all = stopped(&|node| down.contains(&node) || inside(node, &loss.domain));
-                let told: BTreeSet<u32> = loss.stops.iter().map(|(_, partition)| partition.0).collect();
-                assert_eq!(told, all.difference(&before).copied().collect(), "seed {seed}: {loss:?}");
+                let reported: BTreeSet<u32> = loss.stops.iter().map(|(_, partition)| partition.0).collect();
+                assert_eq!(reported, all.difference(&before).copied().collect(), "seed {seed}: {loss:?}");
             }
             let pairs =
                 names.iter().flat_map(|a| names.iter().filter(move |b| a < *b).map(move |b| (*a, *b)));
@@ -551,15 +565,15 @@ fn a_policy_that_packs_one_zone_or_needs_an_unresponsive_node_is_blocked() {
     let nodes: Vec<NodeView> = (1..).zip(zones).map(|(id, zone)| node(id, zone, "", "west")).collect();
     let (hubs, placements) = (&[hub(1, Survive::Zone, 3)], &[placement(1, 0, &ids(&[1, 2, 3]))]);
     let policy = PlacementPolicy { required: vec!["/eu/a".to_owned()], ..PlacementPolicy::default() };
-    let told = |absent: &Absent| {
+    let findings = |absent: &Absent| {
         let cluster = Cluster { nodes: &nodes, hubs, placements, changing: &BTreeSet::new(), absent };
         obstacle_to(cluster, &hubs[0], &HubView { placement: policy.clone(), ..hubs[0].clone() })
             .unwrap_or_default()
     };
     let mut absent = Absent::default();
-    assert!(told(&absent).contains("losing the zone /eu/a would lose 3 of 3"));
+    assert!(findings(&absent).contains("losing the zone /eu/a would lose 3 of 3"));
     absent.nodes.insert(NodeId(5), Absence { since: absent.at, replaced_at: None });
-    assert!(told(&absent).contains("3 replicas need one node each"));
+    assert!(findings(&absent).contains("3 replicas need one node each"));
 }
 
 #[test]
@@ -580,8 +594,8 @@ fn a_node_with_a_full_disk_keeps_its_replicas_but_gets_no_new_ones() {
 fn an_evicted_replica_returns_to_its_node_even_if_the_node_is_full() {
     let nodes: Vec<NodeView> =
         (1..=3).map(|id| NodeView { capacity: Some(1), ..node(id, "", "", "") }).collect();
-    let given_up = PlacementView { left: ids(&[3]), ..placement(1, 0, &ids(&[1, 2])) };
-    let mut placements = [given_up, placement(1, 1, &ids(&[1, 2, 3]))];
+    let evicted = PlacementView { left: ids(&[3]), ..placement(1, 0, &ids(&[1, 2])) };
+    let mut placements = [evicted, placement(1, 1, &ids(&[1, 2, 3]))];
     settle(0, &nodes, &[hub(1, Survive::Host, 3)], &mut placements);
     assert_eq!(placements[0].replicas.len(), 3);
 }

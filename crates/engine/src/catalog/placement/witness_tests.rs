@@ -1,10 +1,10 @@
 //! Tests when and where a witness is placed.
 
-#![expect(clippy::indexing_slicing, reason = "a test that cannot go on says so by stopping")]
+#![expect(clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 
-use super::tests::{Dice, hub, ids, node, placement};
+use super::tests::{TestRng, hub, ids, node, placement};
 use super::*;
 use crate::catalog::WITNESSES_FROM;
 
@@ -25,8 +25,8 @@ fn nodes(sites: &str) -> Vec<NodeView> {
     nodes.collect()
 }
 
-fn placed(sites: &str, wish: Requirements) -> Vec<NodeId> {
-    place(&nodes(sites), &Loads::new(), wish, &[]).expect("there are enough").nodes
+fn placed(sites: &str, requirements: Requirements) -> Vec<NodeId> {
+    place(&nodes(sites), &Loads::new(), requirements, &[]).expect("there are enough").nodes
 }
 
 #[test]
@@ -52,26 +52,28 @@ fn a_witness_is_never_one_of_only_two_replicas() {
 
 #[test]
 fn an_even_split_over_two_sites_warns_about_both() {
-    let wish = Requirements { target: 4, one_domain_is_fine: true, ..WISH };
-    let told = place(&nodes("a a b b"), &Loads::new(), wish, &[]).unwrap().warnings;
-    let of_sites = told.iter().filter(|it| matches!(it, Warning::DomainIsFatal { level: Level::Site, .. }));
-    assert_eq!(of_sites.count(), 2, "{told:?}");
+    let requirements = Requirements { target: 4, one_domain_is_fine: true, ..WISH };
+    let warnings = place(&nodes("a a b b"), &Loads::new(), requirements, &[]).unwrap().warnings;
+    let of_sites =
+        warnings.iter().filter(|it| matches!(it, Warning::DomainIsFatal { level: Level::Site, .. }));
+    assert_eq!(of_sites.count(), 2, "{warnings:?}");
 }
 
 #[test]
 fn a_group_has_at_most_one_witness_and_only_if_no_site_holds_a_quorum() {
     let mut with = 0;
     for seed in 0..2_000 {
-        let mut dice = Dice(seed);
-        let sites: Vec<&str> = (0..2 + dice.below(7)).map(|_| ["a", "b", "c", "w*"][dice.below(4)]).collect();
+        let mut rng = TestRng(seed);
+        let sites: Vec<&str> = (0..2 + rng.below(7)).map(|_| ["a", "b", "c", "w*"][rng.below(4)]).collect();
         let nodes = nodes(&sites.join(" "));
-        let wish = Requirements { target: 1 + dice.below(5), min: 1, one_domain_is_fine: true, ..WISH };
-        let Ok(placed) = place(&nodes, &Loads::new(), wish, &[]) else { continue };
+        let requirements =
+            Requirements { target: 1 + rng.below(5), min: 1, one_domain_is_fine: true, ..WISH };
+        let Ok(placed) = place(&nodes, &Loads::new(), requirements, &[]) else { continue };
         let chosen: Vec<&NodeView> = nodes.iter().filter(|node| placed.nodes.contains(&node.id)).collect();
         let witnesses = chosen.iter().filter(|node| node.witness).count();
         assert!(witnesses <= 1 && chosen.len() > 2 * witnesses, "seed {seed}: {placed:?} of {sites:?}");
         let rows = nodes.iter().filter(|node| !node.witness).count();
-        let is_needed = rows < wish.target
+        let is_needed = rows < requirements.target
             || !placed
                 .warnings
                 .iter()

@@ -119,7 +119,7 @@ impl Command {
             }
             Self::GrantLease(it) => Policy::of(Op::GrantLease, &it.hub, &it.to),
             Self::SetLeasePolicy(it) => Policy::of(Op::SetLeasePolicy, &it.hub, "")
-                .needs(2, it.policy.is_of_edition_2())
+                .needs(2, it.policy.needs_edition_2())
                 .needs(KEEPS_SITES_SINCE, it.keeps_sites)
                 .needs(FOLLOW_WORKERS_SINCE, it.policy.follow_workers.is_some()),
             Self::NoteOwner(it) => {

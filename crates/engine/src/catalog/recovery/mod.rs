@@ -27,11 +27,11 @@ pub const RECOVERY_SINCE: u32 = 5;
 const RECEIPTS_MAX: usize = 100;
 
 fn key(id: u32) -> Key {
-    KeyBuilder::room(rows::RECOVERY).small(id).key()
+    KeyBuilder::table(rows::RECOVERY).small(id).key()
 }
 
 fn jobs(tx: &Transaction<'_>) -> Loaded<Vec<RecoveryJob>> {
-    let page = tx.range(&Range::all(KeyBuilder::room(rows::RECOVERY), usize::MAX))?;
+    let page = tx.range(&Range::all(KeyBuilder::table(rows::RECOVERY), usize::MAX))?;
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }
 

@@ -55,17 +55,17 @@ pub fn merge(
     })
 }
 
-/// Merges the credentials that a node read at `heard_at`. Only log time can add one, so a wrong clock never undoes a
+/// Merges the credentials that a node read at `received_at`. Only log time can add one, so a wrong clock never undoes a
 /// revocation.
 pub fn merge_credentials(
     rows: &mut WorkingSet,
     cached: &[CredentialView],
-    heard_at: Timestamp,
+    received_at: Timestamp,
 ) -> Result<Vec<String>, Needs> {
     edit(rows, |state| {
         let (mut changes, at) = (Vec::new(), state.at);
         let newer = || cached.iter().filter(|it| it.created > at);
-        if heard_at <= at && newer().next().is_none() {
+        if received_at <= at && newer().next().is_none() {
             return Ok(changes);
         }
         for row in state.all_rows::<CredentialRow>(rows::CREDENTIAL)? {

@@ -38,7 +38,7 @@ fn edit<T>(rows: &mut WorkingSet, change: impl FnOnce(&mut State<'_>) -> Loaded<
 
 impl State<'_> {
     fn all_rows<R: Row>(&self, prefix: u8) -> Loaded<Vec<R>> {
-        let page = self.tx.range(&Range::all(KeyBuilder::room(prefix), usize::MAX))?;
+        let page = self.tx.range(&Range::all(KeyBuilder::table(prefix), usize::MAX))?;
         Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
     }
 

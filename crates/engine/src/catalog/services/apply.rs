@@ -138,7 +138,7 @@ pub struct AssignService {
 }
 
 fn service_key(name: &str) -> Key {
-    KeyBuilder::room(rows::SERVICE).text(name).key()
+    KeyBuilder::table(rows::SERVICE).text(name).key()
 }
 
 impl State<'_> {

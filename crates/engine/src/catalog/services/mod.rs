@@ -123,7 +123,7 @@ impl Service {
 }
 
 fn all_services() -> Range {
-    Range::all(KeyBuilder::room(rows::SERVICE), SERVICES_MAX)
+    Range::all(KeyBuilder::table(rows::SERVICE), SERVICES_MAX)
 }
 
 /// All services by name, including deleted ones.

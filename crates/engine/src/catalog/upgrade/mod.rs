@@ -73,11 +73,11 @@ impl BeginUpgrade {
 }
 
 fn key(id: u32) -> Key {
-    KeyBuilder::room(rows::UPGRADE).small(id).key()
+    KeyBuilder::table(rows::UPGRADE).small(id).key()
 }
 
 fn all(tx: &Transaction<'_>) -> Loaded<Vec<Upgrade>> {
-    let page = tx.range(&Range::all(KeyBuilder::room(rows::UPGRADE), usize::MAX))?;
+    let page = tx.range(&Range::all(KeyBuilder::table(rows::UPGRADE), usize::MAX))?;
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }
 
@@ -192,7 +192,7 @@ impl State<'_> {
     pub(super) fn raise_unless_held(&mut self, command: &RaiseUnlessHeld) -> Loaded<Reply> {
         let from = audit_event_key(command.checked.saturating_add(1));
         let unread =
-            self.tx.range(&Range { from, ..Range::all(KeyBuilder::room(rows::AUDIT_EVENT), usize::MAX) })?;
+            self.tx.range(&Range { from, ..Range::all(KeyBuilder::table(rows::AUDIT_EVENT), usize::MAX) })?;
         let mut events = unread.iter().map(|(_, bytes)| decode::<AuditEventRow>(bytes));
         let is_held = events.any(|it| it.verb == HOLD_VERB && it.outcome() == Outcome::Done);
         if is_held || all(&self.tx)?.iter().any(Upgrade::holds_version) {

@@ -16,7 +16,9 @@ use crate::limits;
 use crate::partition::apply::entities::asking;
 use crate::partition::apply::rewind::unfail::{Name, Role, role};
 use crate::partition::apply::{confirmation, event};
-use crate::partition::command::{self, LockWay, MessageBody, Moment, Parent, StartChild, TerminateInstance};
+use crate::partition::command::{
+    self, LockRoute, MessageBody, Moment, Parent, StartChild, TerminateInstance,
+};
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
 use crate::partition::state::children::{ChildRow, ChildStatus};
@@ -97,7 +99,7 @@ fn beside_failure<'a>(state: &State, instance: &Instance, actions: &'a [Action])
     let mut confirmed: BTreeMap<i32, Confirmed> = BTreeMap::new();
     for (_, event) in state.whole_history(instance)? {
         match role(&event) {
-            Role::Asks(_) | Role::Says => {
+            Role::Request(_) | Role::OneWay => {
                 confirmed.insert(event.event_id, Confirmed::Stands);
             }
             Role::Fails(Name::Activity(id) | Name::Child(id), _) => {
@@ -120,8 +122,8 @@ fn beside_failure<'a>(state: &State, instance: &Instance, actions: &'a [Action])
 }
 
 /// Why the actions cannot be executed, if they cannot.
-fn refusal(edition: u32, actions: &[Action]) -> Option<FailureDetails> {
-    let limit = limits::turn_actions_max(edition);
+fn refusal(cluster_version: u32, actions: &[Action]) -> Option<FailureDetails> {
+    let limit = limits::turn_actions_max(cluster_version);
     if actions.len() > limit {
         let message = format!("the turn asks for {} actions, more than {limit}", actions.len());
         return Some(FailureDetails::new(LIMIT_EXCEEDED, message));
@@ -189,7 +191,7 @@ fn outcome(actions: &[Action]) -> Outcome {
 struct Step<'a> {
     id: i32,
     listener: Listener,
-    lock_way: LockWay,
+    lock_way: LockRoute,
     replaces_finished: bool,
     addition: &'a mut Addition,
 }
@@ -311,8 +313,8 @@ fn start_child(
         index: task.by.index,
         ordinal: task.ordinal,
     };
-    let standing = ChildStatus::Open.into();
-    let row = ChildRow { child: child.as_str().to_owned(), parent: parent.clone(), standing };
+    let status = ChildStatus::Open.into();
+    let row = ChildRow { child: child.as_str().to_owned(), parent: parent.clone(), standing: status };
     state.open_child(instance, task, &row);
     let message = StartChild {
         execution: task.execution(&instance.row.execution),

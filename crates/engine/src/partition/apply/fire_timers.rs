@@ -74,7 +74,7 @@ fn fire(state: &mut State, mut instance: Instance, row: &DueRow) -> Loaded<()> {
     instance.row.open_timers = instance.row.open_timers.saturating_sub(1);
     if row.start {
         instance.become_due();
-        state.tell(Lifecycle::Started, &instance, "")?;
+        state.append_feed_event(Lifecycle::Started, &instance, "")?;
     } else {
         let fired = TimerFired { fire_at: Some(row.due), timer_id: row.timer };
         let fired = event(state.at, EventKind::TimerFired(fired));

@@ -13,7 +13,7 @@ use crate::partition::feed::Lifecycle;
 use crate::partition::state::State;
 use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
-use crate::partition::state::instances::{Birth, Instance};
+use crate::partition::state::instances::{Instance, NewInstance};
 use crate::partition::state::status::{Ending, Status};
 use crate::partition::state::sweeps::{ChildrenFate, SweepRow};
 use crate::partition::state::values::Value;
@@ -32,11 +32,11 @@ const REASON_PASSED_SINCE: u32 = 5;
 pub(super) fn create(
     state: &mut State,
     id: &InstanceId,
-    mut birth: Birth,
+    mut birth: NewInstance,
     input: Option<String>,
 ) -> Loaded<()> {
     birth.scheduled_start = birth.scheduled_start.filter(|start| *start > state.at);
-    let mut instance = state.give_birth(id, birth);
+    let mut instance = state.new_instance(id, birth);
     state.set_value(&mut instance, Value::Input, input.clone())?;
     let started = execution_started(state, &instance, input);
     state.push_inbox(&mut instance, Addressee::Execution, &started)?;
@@ -46,7 +46,7 @@ pub(super) fn create(
     }
     state.store(&mut instance)?;
     if !instance.row.start_timer {
-        state.tell(Lifecycle::Started, &instance, "")?;
+        state.append_feed_event(Lifecycle::Started, &instance, "")?;
     }
     state.offer_turn(&instance);
     state.changed(&instance);
@@ -140,8 +140,8 @@ pub(super) fn end(
     state.set_value(instance, Value::Output, output.clone())?;
     state.set_failure(instance, failure.clone())?;
     state.list_finished(&instance.id, state.at, instance.status().shown());
-    state.tell_end(instance, ending, (output.as_deref(), failure.as_ref()))?;
-    tell_parent(state, instance, ending, output, failure)?;
+    state.report_end(instance, ending, (output.as_deref(), failure.as_ref()))?;
+    notify_parent(state, instance, ending, output, failure)?;
     asking::release_section(state, instance)?;
     leave_open_work(state, instance, recursive, reason);
     state.store(instance)?;
@@ -149,7 +149,7 @@ pub(super) fn end(
     Ok(())
 }
 
-pub(super) fn tell_parent(
+pub(super) fn notify_parent(
     state: &mut State,
     instance: &Instance,
     ending: Ending,
@@ -235,7 +235,7 @@ pub(super) enum Reach {
     Instance,
     Children,
     /// The children move to the instance's family, for the next attempt to inherit.
-    Bequeathed,
+    Inherited,
 }
 
 /// Removes an ended instance and notifies its parent, which stops tracking it.
@@ -255,14 +255,14 @@ pub(super) fn send_forget_child(state: &mut State, parent: Parent) -> Loaded<()>
 /// Removes an ended instance and leaves its other rows to a sweep.
 pub(super) fn remove_for_parent(state: &mut State, instance: &Instance, reach: Reach) -> Loaded<()> {
     state.unlist_finished(instance)?;
-    state.tell(Lifecycle::Purged, instance, "")?;
+    state.append_feed_event(Lifecycle::Purged, instance, "")?;
     state.forget(instance)?;
     let row = &instance.row;
     let (execution, values, family) = (row.number, row.life, row.family);
     let mut sweep = SweepRow { execution, history: true, values, family, ..SweepRow::default() };
     match reach {
         Reach::Children if instance.has_children() => sweep.set_children(ChildrenFate::Purged),
-        Reach::Bequeathed => sweep.set_children(ChildrenFate::Kept),
+        Reach::Inherited => sweep.set_children(ChildrenFate::Kept),
         Reach::Instance | Reach::Children => {}
     }
     state.leave_to_sweep(instance, sweep);

@@ -58,7 +58,7 @@ fn hold(state: &mut State, mut instance: Instance, reason: &str) -> Loaded<Reply
     if !instance.become_stuck(reason.to_owned()) {
         return Ok(Reply::Unchanged);
     }
-    state.tell(Lifecycle::Stuck, &instance, reason)?;
+    state.append_feed_event(Lifecycle::Stuck, &instance, reason)?;
     state.store(&mut instance)?;
     state.changed(&instance);
     Ok(Reply::Done)

@@ -39,11 +39,11 @@ pub(crate) fn run(
     rows: &WorkingSet,
     id: LogId,
     at: Timestamp,
-    edition: u32,
+    cluster_version: u32,
     command: &Command,
 ) -> Loaded<(Outcome, Effects)> {
     let mut state = State::begin(rows, id, at)?;
-    state.edition = edition;
+    state.edition = cluster_version;
     dispatch(&mut state, command)?;
     if state.count_references()? == Named::Missing {
         if let Command::CompleteTurns(joined) = command {
@@ -98,7 +98,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::HoldSingleton(c) => client(state, call(&c.request), |s| singletons::hold(s, c)),
         Command::ImportInstance(c) => client(state, call(&c.request), |s| import::apply::import(s, c)),
         Command::ReportBackup(c) => answer(state, |s| feed::backup::report(s, c)),
-        Command::TellOfLease(c) => answer(state, |s| feed::lease::tell(s, c)),
+        Command::TellOfLease(c) => answer(state, |s| feed::lease::append_events(s, c)),
         Command::ConfigureFeed(c) => answer(state, |s| feed::apply::configure(s, c)),
         Command::FireSchedule(c) => answer(state, |s| schedules::apply::fire(s, c)),
         Command::AcknowledgeFeed(c) => answer(state, |s| feed::apply::acknowledge(s, c)),

@@ -16,8 +16,8 @@ pub(super) fn apply(state: &mut State, command: &RaiseEpoch) -> Loaded<Reply> {
     // A partition's first lease may have begun before its owner was known.
     let is_owned = meta.lease > 1 || !meta.owner.is_empty() || !meta.app.is_empty();
     let is_another_app = command.app != meta.app && !mutants::active(mutants::LEASE_OF_TWO_APPS);
-    let is_anothers = given == had && is_owned && (command.owner != meta.owner || is_another_app);
-    if falls || (is_anothers && !mutants::active(mutants::LEASE_OF_TWO_OWNERS)) {
+    let has_other_owner = given == had && is_owned && (command.owner != meta.owner || is_another_app);
+    if falls || (has_other_owner && !mutants::active(mutants::LEASE_OF_TWO_OWNERS)) {
         return Ok(Reply::Refused(Refusal::EpochOver));
     }
     let moved = meta.partitions != 0

@@ -58,9 +58,9 @@ mod tests {
         let command = RaiseEvent { instance: "a".to_owned(), name: "go".to_owned(), ..RaiseEvent::default() };
         loop {
             let id = LogId { term: 1, index: 1 };
-            let asked =
+            let result =
                 State::begin(&rows, id, Timestamp::ZERO).and_then(|mut state| apply(&mut state, &command));
-            match asked {
+            match result {
                 Ok(reply) => return reply,
                 Err(needs) => needs.keys.into_iter().for_each(|key| rows.load(key, None).expect("absent")),
             }

@@ -20,7 +20,7 @@ use crate::partition::effect::Effect;
 use crate::partition::state::State;
 use crate::partition::state::dedup::{OrphanRow, ReceivedRow};
 use crate::partition::state::inbox::Addressee;
-use crate::partition::state::instances::{Birth, Instance};
+use crate::partition::state::instances::{Instance, NewInstance};
 use crate::partition::state::keys::TaskKey;
 use crate::rows::Loaded;
 
@@ -35,8 +35,8 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
     let from = PartitionId(command.from);
     let known = state.received(from)?;
     let other_sender = known.is_some_and(|known| known.lineage != command.from_lineage);
-    let strange = other_sender || command.to_lineage != state.meta.lineage;
-    if strange && state.edition >= RECOVERY_SINCE {
+    let is_other_lineage = other_sender || command.to_lineage != state.meta.lineage;
+    if is_other_lineage && state.edition >= RECOVERY_SINCE {
         return Ok(());
     }
     let mut cursor = known.unwrap_or(ReceivedRow { lineage: command.from_lineage, last: 0 });
@@ -46,7 +46,7 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
         if !other_sender && sequence <= cursor.last {
             continue;
         }
-        if !strange {
+        if !is_other_lineage {
             if sequence > cursor.last.saturating_add(1) {
                 break;
             }
@@ -56,10 +56,10 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
         new.push((sequence, message));
     }
     state.each(new, |state, (sequence, message)| match &message.body {
-        Some(body) if !strange => receive(state, body),
+        Some(body) if !is_other_lineage => receive(state, body),
         Some(_) | None => park(state, command, sequence, message),
     })?;
-    if known != Some(cursor) && !strange {
+    if known != Some(cursor) && !is_other_lineage {
         state.set_received(from, &cursor)?;
     }
     state.effect(Effect::Acknowledge { to: from, upto });
@@ -118,9 +118,9 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
         // this id.
         let inherits = existing.has_children() && state.edition >= FAMILY_INHERITED_SINCE;
         family = inherits.then(|| state.family(&mut existing));
-        lifecycle::remove(state, &existing, if inherits { Reach::Bequeathed } else { Reach::Instance })?;
+        lifecycle::remove(state, &existing, if inherits { Reach::Inherited } else { Reach::Instance })?;
     }
-    let birth = Birth {
+    let birth = NewInstance {
         name: message.name.as_str().into(),
         version: message.version.as_deref().map(Into::into),
         execution: message.execution.as_str().into(),
@@ -131,10 +131,10 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
     };
     lifecycle::create(state, &id, birth, message.input.clone())?;
     if let Some(family) = family
-        && let Some(mut heir) = state.instance(&id)?
+        && let Some(mut successor) = state.instance(&id)?
     {
-        heir.row.family = family;
-        state.store(&mut heir)?;
+        successor.row.family = family;
+        state.store(&mut successor)?;
     }
     Ok(())
 }
@@ -203,8 +203,8 @@ fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<
 
 fn purge_instance(state: &mut State, message: &PurgeInstance) -> Loaded<()> {
     let instance = state.instance_named(&message.instance)?;
-    let meant = instance.filter(|found| found.row.parent.as_deref() == Some(&message.parent));
-    let Some(mut instance) = meant else { return Ok(()) };
+    let target = instance.filter(|found| found.row.parent.as_deref() == Some(&message.parent));
+    let Some(mut instance) = target else { return Ok(()) };
     // Its parent is gone, so no other purge would find it.
     if state.edition >= TERMINATION_HASTENED_SINCE {
         terminate::finish(state, &mut instance)?;

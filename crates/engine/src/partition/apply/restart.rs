@@ -8,7 +8,7 @@ use crate::partition::apply::lifecycle::{self, Reach};
 use crate::partition::command::Restart;
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
-use crate::partition::state::instances::Birth;
+use crate::partition::state::instances::NewInstance;
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
@@ -21,7 +21,7 @@ pub(super) fn apply(state: &mut State, command: &Restart) -> Loaded<Reply> {
     }
     let kept = !mutants::active(mutants::RESTART_WITHOUT_INPUT);
     let input = state.text(&ended, Value::Input)?.filter(|_| kept);
-    let birth = Birth {
+    let birth = NewInstance {
         name: ended.row.name.clone(),
         version: ended.row.version.clone(),
         execution: command.execution.as_str().into(),

@@ -11,7 +11,7 @@ use crate::partition::apply::terminate;
 use crate::partition::command::StartOrchestration;
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
-use crate::partition::state::instances::{Birth, Instance};
+use crate::partition::state::instances::{Instance, NewInstance};
 use crate::rows::Loaded;
 
 pub(super) fn apply(state: &mut State, command: &StartOrchestration) -> Loaded<Reply> {
@@ -27,7 +27,7 @@ pub(super) fn apply(state: &mut State, command: &StartOrchestration) -> Loaded<R
         }
         replace(state, existing)?;
     }
-    let birth = Birth {
+    let birth = NewInstance {
         name: command.name.as_str().into(),
         version: command.version.as_deref().map(Into::into),
         execution: command.execution.as_str().into(),

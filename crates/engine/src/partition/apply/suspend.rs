@@ -24,7 +24,7 @@ pub(super) fn apply(state: &mut State, command: &Suspend) -> Loaded<Reply> {
     }
     let suspended = EventKind::ExecutionSuspended(ExecutionSuspended { input: command.reason.clone() });
     let reason = command.reason.as_deref().unwrap_or("");
-    state.tell(Lifecycle::Suspended, &instance, reason)?;
+    state.append_feed_event(Lifecycle::Suspended, &instance, reason)?;
     record(state, &mut instance, suspended)?;
     Ok(Reply::Done)
 }
@@ -39,7 +39,7 @@ pub(super) fn apply_resume(state: &mut State, command: &Resume) -> Loaded<Reply>
     import::apply::schedule_deferred(state, &mut instance)?;
     let resumed = EventKind::ExecutionResumed(ExecutionResumed { input: command.reason.clone() });
     let reason = command.reason.as_deref().unwrap_or("");
-    state.tell(Lifecycle::Resumed, &instance, reason)?;
+    state.append_feed_event(Lifecycle::Resumed, &instance, reason)?;
     record(state, &mut instance, resumed)?;
     state.offer_turn(&instance);
     Ok(Reply::Done)

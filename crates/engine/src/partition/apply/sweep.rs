@@ -17,8 +17,8 @@ use crate::partition::state::{State, keys};
 use crate::rows::{Key, KeyBuilder, Loaded, Range, decode};
 
 pub(super) fn apply(state: &mut State, command: &Sweep) -> Loaded<()> {
-    let room = KeyBuilder::room(keys::SWEEP).bounded_text(&command.instance);
-    let rows = state.tx.range(&Range::all(room, 2))?;
+    let prefix = KeyBuilder::table(keys::SWEEP).bounded_text(&command.instance);
+    let rows = state.tx.range(&Range::all(prefix, 2))?;
     let Some((key, bytes)) = rows.first() else { return Ok(()) };
     let mut sweep: SweepRow = decode(bytes);
     let mut page = Page { left: limits::CASCADE_ROWS_MAX };
@@ -44,25 +44,25 @@ fn sweep_all(state: &mut State, sweep: &mut SweepRow, page: &mut Page) -> Loaded
     if sweep.children() == ChildrenFate::Terminated && !terminate_children(state, sweep, page)? {
         return Ok(false);
     }
-    let mut rooms = Vec::new();
+    let mut tables = Vec::new();
     if sweep.execution != 0 {
-        rooms.extend([(keys::ACTIVITY, sweep.execution), (keys::ACTIVITY_INPUT, sweep.execution)]);
-        rooms.push((keys::TIMER, sweep.execution));
+        tables.extend([(keys::ACTIVITY, sweep.execution), (keys::ACTIVITY_INPUT, sweep.execution)]);
+        tables.push((keys::TIMER, sweep.execution));
     }
     if sweep.history {
-        rooms.extend([(keys::CHILD, sweep.execution), (keys::HISTORY, sweep.execution)]);
+        tables.extend([(keys::CHILD, sweep.execution), (keys::HISTORY, sweep.execution)]);
         if sweep.family != 0 && sweep.children() != ChildrenFate::Kept {
-            rooms.push((keys::EARLIER_CHILD, sweep.family));
+            tables.push((keys::EARLIER_CHILD, sweep.family));
         }
     }
     if sweep.inbox != 0 {
-        rooms.push((keys::INBOX, sweep.inbox));
+        tables.push((keys::INBOX, sweep.inbox));
     }
     if sweep.values != 0 {
-        rooms.push((keys::VALUE, sweep.values));
+        tables.push((keys::VALUE, sweep.values));
     }
-    for (room, number) in rooms {
-        if page.left == 0 || !sweep_room(state, sweep, (room, number), page)? {
+    for (table, number) in tables {
+        if page.left == 0 || !sweep_table(state, sweep, (table, number), page)? {
             return Ok(false);
         }
     }
@@ -70,19 +70,19 @@ fn sweep_all(state: &mut State, sweep: &mut SweepRow, page: &mut Page) -> Loaded
 }
 
 /// Removes a page of one table's rows; true when none is left.
-fn sweep_room(
+fn sweep_table(
     state: &mut State,
     sweep: &SweepRow,
-    (room, number): (u8, u64),
+    (table, number): (u8, u64),
     page: &mut Page,
 ) -> Loaded<bool> {
-    let rows = state.tx.range(&Range::all(keys::of(room, number), page.left))?;
-    if room == keys::TIMER {
+    let rows = state.tx.range(&Range::all(keys::of(table, number), page.left))?;
+    if table == keys::TIMER {
         let due = |row: &TimerRow| keys::timer_due(row.due.into(), number, row.task());
         state.tx.want(rows.iter().map(|(_, bytes)| due(&decode(bytes))))?;
     }
     for (key, bytes) in &rows {
-        match room {
+        match table {
             keys::TIMER => {
                 let row: TimerRow = decode(bytes);
                 state.remove_timer(number, row.due.into(), row.task())?;
@@ -124,10 +124,10 @@ fn purge_child(state: &mut State, row: &ChildRow) -> Loaded<()> {
 /// have been sent.
 fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) -> Loaded<bool> {
     let earlier = (sweep.family != 0).then_some((keys::EARLIER_CHILD, sweep.family));
-    for (room, number) in [(keys::CHILD, sweep.execution)].into_iter().chain(earlier) {
-        let all = Range::all(keys::of(room, number), page.left);
-        let told = (!sweep.after.is_empty()).then(|| Key::from_bytes(sweep.after.clone()).next());
-        let from = told.map_or_else(|| all.from.clone(), |told| told.max(all.from.clone()));
+    for (table, number) in [(keys::CHILD, sweep.execution)].into_iter().chain(earlier) {
+        let all = Range::all(keys::of(table, number), page.left);
+        let cursor = (!sweep.after.is_empty()).then(|| Key::from_bytes(sweep.after.clone()).next());
+        let from = cursor.map_or_else(|| all.from.clone(), |cursor| cursor.max(all.from.clone()));
         if from >= all.to {
             continue;
         }
@@ -150,8 +150,8 @@ fn terminate_children(state: &mut State, sweep: &mut SweepRow, page: &mut Page) 
 
 fn terminate_child(state: &mut State, row: ChildRow, reason: Option<String>) -> Loaded<()> {
     // An ended child may have running children.
-    let is_there = row.standing() != ChildStatus::Removed;
-    let Some(child) = InstanceId::parse(&row.child).ok().filter(|_| is_there) else { return Ok(()) };
+    let exists = row.standing() != ChildStatus::Removed;
+    let Some(child) = InstanceId::parse(&row.child).ok().filter(|_| exists) else { return Ok(()) };
     let message = TerminateInstance {
         instance: row.child,
         parent: Some(row.parent),

@@ -34,7 +34,7 @@ pub(super) fn terminate(
     recursive: bool,
 ) -> Loaded<Reply> {
     match instance.status() {
-        Status::Terminating(asked) if recursive && !asked.recursive => {
+        Status::Terminating(requested) if recursive && !requested.recursive => {
             instance.become_terminating(recursive);
             state.store(instance)?;
             Ok(Reply::Done)

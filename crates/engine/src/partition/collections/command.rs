@@ -30,7 +30,7 @@ impl Transact {
 
     /// Tells a retry from another transaction with the same idempotency key. It is stored, so it must not change.
     pub(crate) fn fingerprint(&self) -> Option<u64> {
-        self.request.as_ref().filter(|request| !request.is_of_gateway())?;
+        self.request.as_ref().filter(|request| !request.is_from_gateway())?;
         Some(self.operations.iter().fold(0, |hash, it| fmix64(hash ^ fnv1a64(&it.encode_to_vec()))))
     }
 }

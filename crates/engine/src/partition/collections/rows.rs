@@ -62,7 +62,7 @@ pub struct Item {
 impl Row for Item {}
 
 pub(super) fn collections(kind: Kind) -> KeyBuilder {
-    KeyBuilder::room(COLLECTION).byte(u8::from(kind == Kind::Queue))
+    KeyBuilder::table(COLLECTION).byte(u8::from(kind == Kind::Queue))
 }
 
 pub(super) fn collection_key(kind: Kind, name: &str) -> Key {
@@ -70,7 +70,7 @@ pub(super) fn collection_key(kind: Kind, name: &str) -> Key {
 }
 
 pub(super) fn items(kind: Kind, name: &str) -> KeyBuilder {
-    KeyBuilder::room(ITEM).byte(u8::from(kind == Kind::Queue)).bounded_text(name)
+    KeyBuilder::table(ITEM).byte(u8::from(kind == Kind::Queue)).bounded_text(name)
 }
 
 pub(super) fn entry_key(dictionary: &str, key: &str) -> Key {

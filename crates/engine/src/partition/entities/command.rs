@@ -206,14 +206,14 @@ pub struct LockEntities {
     /// The index of the next entity. Those before it are locked.
     #[prost(uint32, tag = "3")]
     pub position: u32,
-    /// A [`LockWay`].
-    #[prost(enumeration = "LockWay", tag = "4")]
+    /// A [`LockRoute`].
+    #[prost(enumeration = "LockRoute", tag = "4")]
     pub way: i32,
 }
 
 /// How a lock request, or its cancellation, gets to its next entity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
-pub enum LockWay {
+pub enum LockRoute {
     /// Directly from the previous entity, as through edition 3. It may overtake the orchestration's earlier messages.
     Straight = 0,
     /// From the orchestration's partition, and so ordered behind those messages.
@@ -225,21 +225,22 @@ pub enum LockWay {
 impl LockEntities {
     /// The request as forwarded by an entity.
     pub(crate) fn onward(self) -> Self {
-        let way = if self.way() == LockWay::Straight { LockWay::Straight } else { LockWay::ToOrchestration };
+        let way =
+            if self.way() == LockRoute::Straight { LockRoute::Straight } else { LockRoute::ToOrchestration };
         Self { position: self.position.saturating_add(1), way: way.into(), ..self }
     }
 
     /// The request as relayed by the orchestration's partition; `None` if it is addressed to an entity.
     pub(crate) fn relayed(&self) -> Option<Self> {
-        let way = LockWay::FromOrchestration.into();
-        (self.way() == LockWay::ToOrchestration).then(|| Self { way, ..self.clone() })
+        let way = LockRoute::FromOrchestration.into();
+        (self.way() == LockRoute::ToOrchestration).then(|| Self { way, ..self.clone() })
     }
 
     /// The instance whose partition is the next hop towards `next`.
     pub(crate) fn addressee(&self, next: &EntityId) -> Option<InstanceId> {
         match self.way() {
-            LockWay::Straight | LockWay::FromOrchestration => Some(next.as_instance().clone()),
-            LockWay::ToOrchestration => InstanceId::parse(&self.section.instance).ok(),
+            LockRoute::Straight | LockRoute::FromOrchestration => Some(next.as_instance().clone()),
+            LockRoute::ToOrchestration => InstanceId::parse(&self.section.instance).ok(),
         }
     }
 }

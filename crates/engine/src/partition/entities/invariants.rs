@@ -17,14 +17,15 @@ use crate::rows::{Key, KeyBuilder, decode};
 
 impl Everything<'_> {
     pub(crate) fn entities(&self) -> impl Iterator<Item = Entity> {
-        self.room(KeyBuilder::room(keys::ENTITY)).filter_map(|(key, bytes)| {
+        self.table_rows(KeyBuilder::table(keys::ENTITY)).filter_map(|(key, bytes)| {
             let id = std::str::from_utf8(key.as_bytes().get(1..)?).ok()?;
             Some(Entity { id: EntityId::trusted(id), row: decode(bytes) })
         })
     }
 
     fn mail(&self, number: u64, head: Option<QueueHead>) -> Vec<MailKind> {
-        let chunks = self.room(keys::of(keys::MAILBOX, number)).map(|(_, bytes)| decode::<QueueChunk>(bytes));
+        let chunks =
+            self.table_rows(keys::of(keys::MAILBOX, number)).map(|(_, bytes)| decode::<QueueChunk>(bytes));
         let skip = head.map_or(0, |head| usize::try_from(head.skip()).unwrap_or(0));
         chunks.flat_map(|chunk| chunk.items).skip(skip).map(MailKind::read).collect()
     }
@@ -44,8 +45,8 @@ pub(crate) fn entities_are_something(all: &Everything) -> Option<Violation> {
 }
 
 /// The key of an unexpected or missing row of the table.
-fn odd(all: &Everything, room: u8, expected: &BTreeSet<Key>) -> Option<Key> {
-    let kept: BTreeSet<Key> = all.room(KeyBuilder::room(room)).map(|(key, _)| key.clone()).collect();
+fn odd(all: &Everything, table: u8, expected: &BTreeSet<Key>) -> Option<Key> {
+    let kept: BTreeSet<Key> = all.table_rows(KeyBuilder::table(table)).map(|(key, _)| key.clone()).collect();
     kept.symmetric_difference(expected).next().cloned()
 }
 
@@ -80,7 +81,7 @@ pub(crate) fn locks_are_found(all: &Everything) -> Option<Violation> {
         let mail = all.mail(entity.row.number, entity.row.waiting);
         waiting.extend(mail.iter().filter_map(|mail| Some(lock_request(mail, entity.row.number)?.1)));
     }
-    let mut requests = all.room(KeyBuilder::room(keys::LOCK_REQUEST)).map(|(key, _)| key);
+    let mut requests = all.table_rows(KeyBuilder::table(keys::LOCK_REQUEST)).map(|(key, _)| key);
     let lost = requests.find(|key| !waiting.contains(*key));
     unless(odd_lock.is_none() && lost.is_none(), Violation::LocksAreFound, || {
         format!("lock {odd_lock:?}, request without mail {lost:?}")
@@ -114,8 +115,8 @@ pub(crate) fn entity_calls_are_counted(all: &Everything, instance: &Instance) ->
             open -= 1;
         }
     }
-    let said = i64::from(instance.row.open_calls);
-    unless(said == open || instance.is_ended(), Violation::EntityCallsAreCounted, || {
-        format!("{}: says {said}, found {open}", instance.id)
+    let recorded = i64::from(instance.row.open_calls);
+    unless(recorded == open || instance.is_ended(), Violation::EntityCallsAreCounted, || {
+        format!("{}: says {recorded}, found {open}", instance.id)
     })
 }

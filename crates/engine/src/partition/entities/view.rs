@@ -11,7 +11,7 @@ use crate::partition::state::history::events_in_full;
 use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
 use crate::partition::state::payloads::put_in_place;
-use crate::partition::state::queue::Look;
+use crate::partition::state::queue::ScanControl;
 use crate::partition::state::values::ValueRow;
 use crate::payload::whole_bytes;
 use crate::rows::{Cached, Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
@@ -116,14 +116,14 @@ pub fn batch(rows: &WorkingSet, id: &EntityId, epoch: Epoch) -> Result<Option<Ba
     let Some(entity) = load(&tx, id)?.filter(|entity| ours && entity.has_batch()) else { return Ok(None) };
     let mut operations: Vec<Bytes> = Vec::new();
     let mut bytes = 0;
-    entity.look_at_operations(&tx, |event| {
+    entity.scan_operations(&tx, |event| {
         bytes = whole_bytes(&event).saturating_add(bytes);
         let full = operations.len() >= limits::BATCH_OPERATIONS_MAX || bytes > limits::BATCH_BYTES_MAX;
         if full && !operations.is_empty() {
-            return Look::Enough;
+            return ScanControl::Enough;
         }
         operations.push(event);
-        Look::Further
+        ScanControl::Further
     })?;
     let operations = events_in_full(&tx, operations)?;
     let state = state(&tx, &entity)?;
@@ -194,7 +194,7 @@ pub fn entities(
     limit: usize,
 ) -> Result<EntitiesPage, Needs> {
     let tx = Transaction::new(rows);
-    let all = Range::all(KeyBuilder::room(keys::ENTITY).text(&filter.prefix), limits::CASCADE_ROWS_MAX);
+    let all = Range::all(KeyBuilder::table(keys::ENTITY).text(&filter.prefix), limits::CASCADE_ROWS_MAX);
     let from =
         after.map_or_else(|| all.from.clone(), |after| keys::entity(after).next().max(all.from.clone()));
     let page = tx.range(&Range { from, ..all })?;
@@ -218,7 +218,7 @@ pub fn entities(
 /// Locked entities after `after`, in id order, with their waiters.
 pub fn locks(rows: &WorkingSet, after: Option<&EntityId>, limit: usize) -> Result<Vec<LockedEntity>, Needs> {
     let tx = Transaction::new(rows);
-    let all = Range::all(KeyBuilder::room(keys::LOCKED), limit);
+    let all = Range::all(KeyBuilder::table(keys::LOCKED), limit);
     let from = after.map_or_else(|| all.from.clone(), |after| keys::locked(after).next());
     let page = tx.range(&Range { from, ..all })?;
     let ids: Vec<EntityId> = page.iter().filter_map(|(key, _)| entity_of(key)).collect();

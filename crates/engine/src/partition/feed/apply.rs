@@ -58,7 +58,7 @@ fn subscribe(state: &mut State, wanted: &[String], last: u64) -> Loaded<bool> {
 
 /// Deletes the dead letters and then the cursors of removed subscriptions.
 fn unsubscribe_others(state: &mut State, wanted: &[String]) -> Loaded<Steps> {
-    let known = state.tx.range(&Range::all(KeyBuilder::room(CURSOR), limits::CASCADE_ROWS_MAX))?;
+    let known = state.tx.range(&Range::all(KeyBuilder::table(CURSOR), limits::CASCADE_ROWS_MAX))?;
     let mut steps = Steps::None;
     for (key, bytes) in known {
         let Some(name) = rows::name_of(&key).filter(|name| !wanted.iter().any(|other| other == name)) else {
@@ -81,7 +81,7 @@ fn unsubscribe_others(state: &mut State, wanted: &[String]) -> Loaded<Steps> {
 
 /// Deletes a page of events.
 fn forget_events(state: &mut State) -> Loaded<Steps> {
-    let page = state.tx.range(&Range::all(KeyBuilder::room(EVENT), limits::CASCADE_ROWS_MAX))?;
+    let page = state.tx.range(&Range::all(KeyBuilder::table(EVENT), limits::CASCADE_ROWS_MAX))?;
     let Some((last, _)) = page.last() else { return Ok(Steps::None) };
     remove_all(state, &page)?;
     if let (Some(number), Some(head)) = (rows::number_of(last), &mut state.meta.feed) {

@@ -33,10 +33,10 @@ pub(crate) fn report(state: &mut State, command: &ReportBackup) -> Loaded<Reply>
     if !state.meta.feed.is_some_and(FeedHead::is_on) {
         return Ok(Reply::Unchanged);
     }
-    let key = KeyBuilder::room(BACKUP_PROBLEMS).key();
+    let key = KeyBuilder::table(BACKUP_PROBLEMS).key();
     let mut row: BackupProblemsRow = state.tx.get(&key)?.unwrap_or_default();
     let problems = &mut row.by_reporter;
-    let is_news = if command.what() == Lifecycle::LinkRecovered {
+    let has_changed = if command.what() == Lifecycle::LinkRecovered {
         row.link_events.remove(&i32::from(Lifecycle::LinkLagging)).is_some()
     } else if command.what().is_link() {
         row.link_events.insert(command.what, command.reporter) != Some(command.reporter)
@@ -52,7 +52,7 @@ pub(crate) fn report(state: &mut State, command: &ReportBackup) -> Loaded<Reply>
     } else {
         state.tx.put(key, &row)?;
     }
-    if is_news {
+    if has_changed {
         let reason = shortened(&command.cause);
         state.append(&EventRow { what: command.what, at: state.at.into(), reason, ..EventRow::default() })?;
     }

@@ -38,10 +38,10 @@ pub struct AcknowledgeFeed {
 pub struct TellOfLease {
     /// The expected lease cursor. On a mismatch the command has no effect.
     #[prost(message, optional, tag = "1")]
-    pub after: Option<LeasePlace>,
+    pub after: Option<LeaseCursor>,
     /// The new lease cursor.
     #[prost(message, required, tag = "2")]
-    pub upto: LeasePlace,
+    pub upto: LeaseCursor,
     /// The oldest first.
     #[prost(message, repeated, tag = "3")]
     pub events: Vec<LeaseEvent>,
@@ -49,19 +49,19 @@ pub struct TellOfLease {
 
 /// A cursor in the sequence of lease changes.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct LeasePlace {
+pub struct LeaseCursor {
     /// The last issued epoch.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
     /// The lease's state in that epoch.
-    #[prost(enumeration = "LeaseStands", tag = "2")]
+    #[prost(enumeration = "LeaseState", tag = "2")]
     pub stands: i32,
 }
 
 /// The state of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub enum LeaseStands {
+pub enum LeaseState {
     /// A move is in progress.
     Moving = 0,
     /// The move has completed.
@@ -70,10 +70,10 @@ pub enum LeaseStands {
     Unowned = 2,
 }
 
-impl LeasePlace {
+impl LeaseCursor {
     /// A sort key that rises as moves start and complete.
     pub(crate) fn of_move(self) -> (u64, bool) {
-        (self.epoch, self.stands() != LeaseStands::Moving)
+        (self.epoch, self.stands() != LeaseState::Moving)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Appends lease events (`catalog::news_of_lease`) to the feed of the hub's first partition.
+//! Appends lease events (`catalog::lease_events_since`) to the feed of the hub's first partition.
 //!
 //! The command carries the cursor that its proposer read, so concurrent or repeated proposals
 //! append each event once.
@@ -10,7 +10,7 @@ use crate::partition::feed::rows::EventRow;
 use crate::partition::state::State;
 use crate::rows::Loaded;
 
-pub(crate) fn tell(state: &mut State, command: &TellOfLease) -> Loaded<Reply> {
+pub(crate) fn append_events(state: &mut State, command: &TellOfLease) -> Loaded<Reply> {
     let Some(head) = state.meta.feed.as_mut().filter(|head| head.is_on()) else {
         return Ok(Reply::Unchanged);
     };

@@ -2,7 +2,7 @@
 
 use crate::partition::command::Moment;
 use crate::partition::feed::Lifecycle;
-use crate::partition::feed::command::{LeaseEvent, LeasePlace};
+use crate::partition::feed::command::{LeaseCursor, LeaseEvent};
 use crate::rows::{Key, KeyBuilder, Range, Row};
 
 pub(crate) const EVENT: u8 = 0x40;
@@ -23,7 +23,7 @@ pub(crate) struct FeedHead {
     pub(crate) last: u64,
     /// The lease event cursor, once initialised.
     #[prost(message, optional, tag = "4")]
-    pub(crate) lease: Option<LeasePlace>,
+    pub(crate) lease: Option<LeaseCursor>,
 }
 
 impl FeedHead {
@@ -92,20 +92,20 @@ pub(crate) struct DeadLetterRow {
 impl Row for DeadLetterRow {}
 
 pub(crate) fn event(number: u64) -> Key {
-    KeyBuilder::room(EVENT).number(number).key()
+    KeyBuilder::table(EVENT).number(number).key()
 }
 
 /// The first events from `number` on.
 pub(crate) fn events_from(number: u64, limit: usize) -> Range {
-    Range { from: event(number), to: KeyBuilder::room(EVENT).end(), limit }
+    Range { from: event(number), to: KeyBuilder::table(EVENT).end(), limit }
 }
 
 pub(crate) fn cursor(name: &str) -> Key {
-    KeyBuilder::room(CURSOR).text(name).key()
+    KeyBuilder::table(CURSOR).text(name).key()
 }
 
 pub(crate) fn letters(name: &str) -> KeyBuilder {
-    KeyBuilder::room(LETTER).bounded_text(name)
+    KeyBuilder::table(LETTER).bounded_text(name)
 }
 
 pub(crate) fn letter(name: &str, number: u64) -> Key {

@@ -12,11 +12,16 @@ use crate::payload;
 use crate::rows::{Loaded, Range};
 
 /// Events are trimmed in batches of this size, so that trimming is rare.
-const FORGOTTEN_AT_ONCE: u64 = 64;
+const TRIM_BATCH_SIZE: u64 = 64;
 
 impl State<'_> {
     /// Appends an instance event, if the feed is enabled.
-    pub(crate) fn tell(&mut self, what: Lifecycle, instance: &Instance, reason: &str) -> Loaded<()> {
+    pub(crate) fn append_feed_event(
+        &mut self,
+        what: Lifecycle,
+        instance: &Instance,
+        reason: &str,
+    ) -> Loaded<()> {
         if !self.meta.feed.is_some_and(FeedHead::is_on) {
             return Ok(());
         }
@@ -39,29 +44,29 @@ impl State<'_> {
         head.last += 1;
         let number = head.last;
         self.tx.insert(rows::event(number), event);
-        if !self.has_told {
-            self.has_told = true;
+        if !self.has_feed_event {
+            self.has_feed_event = true;
             self.effect(Effect::FeedGrew(Growth::Events));
         }
         self.forget_oldest()
     }
 
     /// Appends an instance's terminal event and its reason.
-    pub(crate) fn tell_end(
+    pub(crate) fn report_end(
         &mut self,
         instance: &Instance,
         ending: Ending,
         (output, failure): (Option<&str>, Option<&FailureDetails>),
     ) -> Loaded<()> {
         match ending {
-            Ending::Completed => self.tell(Lifecycle::Completed, instance, ""),
+            Ending::Completed => self.append_feed_event(Lifecycle::Completed, instance, ""),
             Ending::Failed => {
                 let reason = failure.map_or("", |failure| failure.error_message.as_str());
-                self.tell(Lifecycle::Failed, instance, reason)
+                self.append_feed_event(Lifecycle::Failed, instance, reason)
             }
             Ending::Terminated => {
                 let reason = output.map(payload::shown).unwrap_or_default();
-                self.tell(Lifecycle::Terminated, instance, &reason)
+                self.append_feed_event(Lifecycle::Terminated, instance, &reason)
             }
         }
     }
@@ -69,17 +74,17 @@ impl State<'_> {
     fn forget_oldest(&mut self) -> Loaded<()> {
         let Some(head) = self.meta.feed else { return Ok(()) };
         let kept = head.last.saturating_add(1).saturating_sub(head.first);
-        if kept < head.keep.saturating_add(FORGOTTEN_AT_ONCE) {
+        if kept < head.keep.saturating_add(TRIM_BATCH_SIZE) {
             return Ok(());
         }
         let from = head.first;
-        let limit = usize::try_from(FORGOTTEN_AT_ONCE).unwrap_or(usize::MAX);
-        let to = rows::event(from + FORGOTTEN_AT_ONCE);
+        let limit = usize::try_from(TRIM_BATCH_SIZE).unwrap_or(usize::MAX);
+        let to = rows::event(from + TRIM_BATCH_SIZE);
         for (key, _) in self.tx.range(&Range { from: rows::event(from), to, limit })? {
             self.tx.remove(key)?;
         }
         if let Some(head) = &mut self.meta.feed {
-            head.first = from + FORGOTTEN_AT_ONCE;
+            head.first = from + TRIM_BATCH_SIZE;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::partition::feed::Lifecycle;
-use crate::partition::feed::command::{LeaseEvent, LeasePlace};
+use crate::partition::feed::command::{LeaseCursor, LeaseEvent};
 use crate::partition::feed::rows::{self, CURSOR, CursorRow, DeadLetterRow, EventRow};
 use crate::partition::state::keys;
 use crate::partition::state::meta::MetaRow;
@@ -60,7 +60,7 @@ pub struct FeedStatus {
     /// The lineage that these numbers belong to.
     pub lineage: u64,
     /// The lease event cursor, once initialised.
-    pub lease: Option<LeasePlace>,
+    pub lease: Option<LeaseCursor>,
     /// Each subscription's progress.
     pub subscriptions: Vec<Subscription>,
 }
@@ -98,7 +98,7 @@ pub fn standing(rows: &WorkingSet) -> Result<FeedStatus, Needs> {
     let tx = Transaction::new(rows);
     let meta: Cached<MetaRow> = tx.kept(&keys::meta())?.unwrap_or_default();
     let head = meta.feed.unwrap_or_default();
-    let mut standing = FeedStatus {
+    let mut status = FeedStatus {
         keep: head.keep,
         first: head.first,
         last: head.last,
@@ -107,15 +107,15 @@ pub fn standing(rows: &WorkingSet) -> Result<FeedStatus, Needs> {
         subscriptions: Vec::new(),
     };
     if !head.is_on() {
-        return Ok(standing);
+        return Ok(status);
     }
     // List all subscriptions, because a leader deletes any that it omits.
-    for (key, bytes) in tx.range(&Range::all(KeyBuilder::room(CURSOR), usize::MAX))? {
+    for (key, bytes) in tx.range(&Range::all(KeyBuilder::table(CURSOR), usize::MAX))? {
         let Some(name) = rows::name_of(&key) else { continue };
         let CursorRow { upto, missed, letters } = decode(&bytes);
-        standing.subscriptions.push(Subscription { name: name.to_owned(), upto, missed, letters });
+        status.subscriptions.push(Subscription { name: name.to_owned(), upto, missed, letters });
     }
-    Ok(standing)
+    Ok(status)
 }
 
 /// Events after number `after`, at most `limit`.

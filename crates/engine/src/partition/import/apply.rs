@@ -14,7 +14,7 @@ use crate::partition::state::activities::Listener;
 use crate::partition::state::children::ChildRow;
 use crate::partition::state::history::{Addition, Audience};
 use crate::partition::state::inbox::Addressee;
-use crate::partition::state::instances::{Birth, Instance};
+use crate::partition::state::instances::{Instance, NewInstance};
 use crate::partition::state::keys::TaskKey;
 use crate::partition::state::status::{Ending, StatusName};
 use crate::partition::state::values::Value;
@@ -76,7 +76,7 @@ fn import_instance(
         history.push_hidden(&event(state.at, EventKind::ExecutionSuspended(suspended)));
     }
     state.append_history(&mut instance, history)?;
-    state.tell(Lifecycle::Restored, &instance, &command.reason)?;
+    state.append_feed_event(Lifecycle::Restored, &instance, &command.reason)?;
     state.store(&mut instance)?;
     state.changed(&instance);
     Ok(Reply::Done)
@@ -92,7 +92,7 @@ fn ending(status: StatusName) -> Option<Ending> {
 }
 
 fn create(state: &mut State, id: &InstanceId, exported: &ExportedInstance) -> Loaded<Instance> {
-    let birth = Birth {
+    let birth = NewInstance {
         name: exported.name.as_str().into(),
         version: exported.version.as_deref().map(Into::into),
         execution: state.next_task().execution(&exported.execution).into(),
@@ -101,7 +101,7 @@ fn create(state: &mut State, id: &InstanceId, exported: &ExportedInstance) -> Lo
         parent: exported.parent.clone(),
         scheduled_start: exported.scheduled_start.map(Timestamp::from),
     };
-    let mut instance = state.give_birth(id, birth);
+    let mut instance = state.new_instance(id, birth);
     instance.row.created = exported.created;
     instance.row.started_at = exported.last_turn_at;
     instance.row.span = exported.span.clone().map(Box::new);

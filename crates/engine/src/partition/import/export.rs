@@ -10,7 +10,7 @@ use crate::partition::state::activities::ActivityRow;
 use crate::partition::state::history::Audience;
 use crate::partition::state::inbox::{InboxItem, NO_EXECUTION};
 use crate::partition::state::instances::Instance;
-use crate::partition::state::queue::Look;
+use crate::partition::state::queue::ScanControl;
 use crate::partition::state::status::Status;
 use crate::partition::state::timers::{DueRow, TimerRow};
 use crate::partition::state::values::{Value, ValueRow};
@@ -111,7 +111,7 @@ fn export_instance(state: &State, instance: &Instance) -> Loaded<ExportedInstanc
 /// Stops reading only once the events alone make the export too large.
 fn inbox(state: &State, instance: &Instance) -> Loaded<Vec<ExportedEvent>> {
     let (mut events, mut bytes) = (Vec::new(), 0);
-    instance.inbox_queue().look(&state.tx, instance.row.inbox, |item| {
+    instance.inbox_queue().scan(&state.tx, instance.row.inbox, |item| {
         let item = InboxItem::read(item);
         let is_hidden = item.execution == NO_EXECUTION;
         if (is_hidden || item.is_for(instance.row.number))
@@ -120,7 +120,7 @@ fn inbox(state: &State, instance: &Instance) -> Loaded<Vec<ExportedEvent>> {
             bytes += event.encoded_len() as u64;
             events.push(ExportedEvent { event, is_hidden, outlives_execution: item.execution == 0 });
         }
-        if bytes > REWIND_BYTES_MAX { Look::Enough } else { Look::Further }
+        if bytes > REWIND_BYTES_MAX { ScanControl::Enough } else { ScanControl::Further }
     })?;
     Ok(events)
 }

@@ -96,13 +96,13 @@ impl ChannelRepair {
     /// Compares the recovered side of a channel with the peer's. `None` if they match.
     pub fn between(own: Cursors, peer: Cursors, loss: Loss) -> Option<Self> {
         let range = |after: u64, last: u64| (after < last).then(|| Sequences { first: after + 1, last });
-        let doubtful = range(own.committed.max(own.acknowledged), own.sent.min(peer.received));
+        let uncertain = range(own.committed.max(own.acknowledged), own.sent.min(peer.received));
         let repair = Self {
             peer: own.peer,
             lost: range(own.received, peer.acknowledged)
                 .filter(|_| !mutants::active(mutants::LOST_MESSAGES_AWAITED)),
             repeatable: range(own.sent, peer.received),
-            parked: doubtful.filter(|_| loss != Loss::Impossible),
+            parked: uncertain.filter(|_| loss != Loss::Impossible),
         };
         (repair.proves_loss() || repair.parked.is_some()).then_some(repair)
     }

@@ -88,7 +88,7 @@ pub fn overdue_timers(
     after: Option<&Key>,
     limit: usize,
 ) -> Result<Vec<OverdueTimer>, Needs> {
-    let table = KeyBuilder::room(keys::TIMER_DUE);
+    let table = KeyBuilder::table(keys::TIMER_DUE);
     let from = after.map_or_else(|| table.clone().key(), Key::next);
     let page = Transaction::new(rows).range(&Range { from, to: table.time(now).key(), limit })?;
     let timer = |(key, bytes)| {

@@ -110,7 +110,7 @@ impl Maintenance {
 }
 
 fn key() -> Key {
-    KeyBuilder::room(MAINTENANCE).key()
+    KeyBuilder::table(MAINTENANCE).key()
 }
 
 pub(crate) fn apply(state: &mut State, command: &Maintain) -> Loaded<Reply> {

@@ -56,7 +56,7 @@ pub struct ResolveParked {
 }
 
 fn key(id: ParkedId) -> Key {
-    KeyBuilder::room(PARKED).small(id.to).number(id.sequence).key()
+    KeyBuilder::table(PARKED).small(id.to).number(id.sequence).key()
 }
 
 pub(super) fn park(state: &mut State, to: PartitionId, sequences: Sequences) -> Loaded<()> {
@@ -79,7 +79,7 @@ pub(super) fn resolve(state: &mut State, command: ResolveParked) -> Loaded<Reply
 /// A page of the parked messages after `after`, ordered by receiver and sequence number.
 pub fn parked_messages(rows: &WorkingSet, after: ParkedId) -> Result<Vec<ParkedMessage>, Needs> {
     const PAGE: usize = 128;
-    let range = Range { from: key(after).next(), ..Range::all(KeyBuilder::room(PARKED), PAGE) };
+    let range = Range { from: key(after).next(), ..Range::all(KeyBuilder::table(PARKED), PAGE) };
     let summary = |(_, bytes)| {
         let ParkedRow { id, message } = decode(&bytes);
         let (kind, target) = message.body.map_or(("unknown", String::new()), describe);

@@ -12,7 +12,7 @@ use crate::partition::state::entities::mailbox::{MailKind, caller_of, read_opera
 use crate::partition::state::entities::scheduled::ScheduledRow;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::keys;
-use crate::partition::state::queue::Look;
+use crate::partition::state::queue::ScanControl;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
 /// The outbox is last: a side that leaves another table during a scan is then still found there.
@@ -105,7 +105,7 @@ pub fn facts(rows: &WorkingSet, cursor: &Bytes) -> Result<FactsPage, Needs> {
     let mut tables =
         TABLES.into_iter().skip_while(|table| cursor.first().is_some_and(|first| first != table));
     let Some(table) = tables.next() else { return Ok(FactsPage::default()) };
-    let all = Range::all(KeyBuilder::room(table), PAGE_ROWS);
+    let all = Range::all(KeyBuilder::table(table), PAGE_ROWS);
     let from = if cursor.is_empty() { all.from.clone() } else { Key::from_bytes(cursor.clone()) };
     let page = tx.range(&Range { from, ..all })?;
     // Missing rows are requested together, because each miss restarts the query.
@@ -116,13 +116,14 @@ pub fn facts(rows: &WorkingSet, cursor: &Bytes) -> Result<FactsPage, Needs> {
         }
     }
     let next = page.get(PAGE_ROWS - 1).map(|(key, _)| key.next());
-    let next = next.or_else(|| tables.next().map(|table| KeyBuilder::room(table).key())).map(Key::into_bytes);
+    let next =
+        next.or_else(|| tables.next().map(|table| KeyBuilder::table(table).key())).map(Key::into_bytes);
     if missing.is_empty() { Ok(FactsPage { facts, next }) } else { Err(missing) }
 }
 
 fn read_row(tx: &Transaction, key: &Key, bytes: &Bytes, facts: &mut Vec<Fact>) -> Loaded<()> {
     let id = || String::from_utf8_lossy(key.as_bytes().get(1..).unwrap_or_default());
-    match key.room() {
+    match key.table() {
         keys::CHILD | keys::EARLIER_CHILD => {
             let row = Some(decode::<ChildRow>(bytes)).filter(|row| row.standing() == ChildStatus::Open);
             facts.extend(row.map(|row| Fact::of_child(Side::StartedChild, &row.parent, &row.child)));
@@ -173,11 +174,11 @@ fn read_entity(tx: &Transaction, entity: &Entity, facts: &mut Vec<Fact>) -> Load
     for (queue, head) in
         [(entity.ahead_queue(), entity.row.ahead), (entity.waiting_queue(), entity.row.waiting)]
     {
-        queue.look(tx, head, |item| {
+        queue.scan(tx, head, |item| {
             if let MailKind::Operation(event) = MailKind::read(item) {
                 facts.extend(Fact::of_call(&read_operation(event)));
             }
-            Look::Further
+            ScanControl::Further
         })?;
     }
     Ok(())

@@ -32,7 +32,7 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
     }
     let before = known.clone().unwrap_or_default();
     let is_checked = state.edition >= UPDATES_CHECKED_SINCE && !command.create;
-    if is_checked && command.generation.is_some_and(|meant| meant != before.generation) {
+    if is_checked && command.generation.is_some_and(|expected| expected != before.generation) {
         return Ok(Reply::Refused(Refusal::ScheduleChanged));
     }
     let is_paused = before.paused.is_some();
@@ -105,8 +105,8 @@ pub(crate) fn fire(state: &mut State, command: &FireSchedule) -> Loaded<Reply> {
     let known = state.tx.get::<ScheduleRow>(&rows::schedule(&command.name))?;
     let is_next =
         |row: &ScheduleRow| row.next == Some(command.tick) || mutants::active(mutants::TICK_FIRED_AGAIN);
-    let is_meant = |row: &ScheduleRow| row.generation == command.generation && is_next(row);
-    let Some(mut row) = known.filter(is_meant) else { return Ok(Reply::Unchanged) };
+    let is_match = |row: &ScheduleRow| row.generation == command.generation && is_next(row);
+    let Some(mut row) = known.filter(is_match) else { return Ok(Reply::Unchanged) };
     if !is_due(command, state.at) {
         return Ok(Reply::Unchanged);
     }

@@ -27,7 +27,7 @@ pub(crate) fn schedules_are_two_rows(rows: &WorkingSet) -> Option<String> {
     if count != counted {
         return Some(format!("there are {count} schedules, and {counted} are counted"));
     }
-    let found: BTreeSet<Key> = room(rows, DUE).map(|(key, _)| key.clone()).collect();
+    let found: BTreeSet<Key> = table_rows(rows, DUE).map(|(key, _)| key.clone()).collect();
     (found != expected).then(|| format!("schedules are due at {expected:?} and found at {found:?}"))
 }
 
@@ -40,10 +40,10 @@ pub(crate) fn ticks_never_early(rows: &WorkingSet) -> Option<String> {
 }
 
 fn schedules(rows: &WorkingSet) -> impl Iterator<Item = (&Key, ScheduleRow)> {
-    room(rows, SCHEDULE).map(|(key, bytes)| (key, decode(bytes)))
+    table_rows(rows, SCHEDULE).map(|(key, bytes)| (key, decode(bytes)))
 }
 
-fn room(rows: &WorkingSet, tag: u8) -> impl Iterator<Item = (&Key, &Bytes)> {
-    let builder = KeyBuilder::room(tag);
+fn table_rows(rows: &WorkingSet, tag: u8) -> impl Iterator<Item = (&Key, &Bytes)> {
+    let builder = KeyBuilder::table(tag);
     rows.between(&builder.clone().key(), &builder.end())
 }

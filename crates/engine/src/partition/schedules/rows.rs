@@ -56,11 +56,11 @@ pub(crate) struct DueRow {
 impl Row for DueRow {}
 
 pub(crate) fn schedule(name: &str) -> Key {
-    KeyBuilder::room(SCHEDULE).text(name).key()
+    KeyBuilder::table(SCHEDULE).text(name).key()
 }
 
 pub(crate) fn due(at: Moment, name: &str) -> Key {
-    KeyBuilder::room(DUE).time(at.into()).text(name).key()
+    KeyBuilder::table(DUE).time(at.into()).text(name).key()
 }
 
 /// The name in the key of a schedule.

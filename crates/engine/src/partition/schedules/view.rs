@@ -96,7 +96,7 @@ fn unacknowledged(tx: &Transaction, run: &str) -> Loaded<ops::Range<u64>> {
 
 /// Schedules after the one named, in order of their names.
 pub fn schedules(rows: &WorkingSet, after: Option<&str>, limit: usize) -> Result<Vec<ScheduleView>, Needs> {
-    let all = Range::all(KeyBuilder::room(SCHEDULE), limit);
+    let all = Range::all(KeyBuilder::table(SCHEDULE), limit);
     let from = after.map_or(all.from.clone(), |after| rows::schedule(after).next());
     let tx = Transaction::new(rows);
     let page = tx.range(&Range { from, ..all })?;
@@ -110,7 +110,7 @@ pub fn due(
     after: Option<(Timestamp, &str)>,
     limit: usize,
 ) -> Result<Vec<ScheduleView>, Needs> {
-    let all = Range::all(KeyBuilder::room(DUE), limit);
+    let all = Range::all(KeyBuilder::table(DUE), limit);
     let from = after.map_or(all.from.clone(), |(tick, name)| rows::due(tick.into(), name).next());
     let tx = Transaction::new(rows);
     let page = tx.range(&Range { from, ..all })?;

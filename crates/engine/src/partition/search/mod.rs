@@ -114,8 +114,8 @@ fn count_without_scan<S: Store>(
     if *search != simple || !statuses.iter().all(|status| status.is_terminal()) {
         return Ok(None);
     }
-    let all = Range::all(KeyBuilder::room(keys::FINISHED), WORK_MAX);
-    let key = |at: Moment| KeyBuilder::room(keys::FINISHED).time(at.into()).key();
+    let all = Range::all(KeyBuilder::table(keys::FINISHED), WORK_MAX);
+    let key = |at: Moment| KeyBuilder::table(keys::FINISHED).time(at.into()).key();
     let (from, to) = (updated.from.map_or(all.from, key), updated.before.map_or(all.to, key));
     let rows = store.scan(&Range { from, to, limit: WORK_MAX })?;
     if rows.len() == WORK_MAX {
@@ -175,13 +175,13 @@ impl<S: Store> Scan<'_, S> {
             Range { from: table.bytes(key_suffix(after, 1)).key().next().max(all.from.clone()), ..all }
         };
         let Some(lists) = &self.lists else {
-            let rows = self.store.scan(&range(KeyBuilder::room(keys::INSTANCE)))?;
+            let rows = self.store.scan(&range(KeyBuilder::table(keys::INSTANCE)))?;
             return Ok(rows.into_iter().map(|(key, row)| (key, Some(row))).collect());
         };
         let mut merged = BTreeSet::new();
         for list in lists {
-            for (key, _) in self.store.scan(&range(KeyBuilder::room(keys::LISTED).byte(list.number())))? {
-                merged.insert(KeyBuilder::room(keys::INSTANCE).bytes(key_suffix(&key, 2)).key());
+            for (key, _) in self.store.scan(&range(KeyBuilder::table(keys::LISTED).byte(list.number())))? {
+                merged.insert(KeyBuilder::table(keys::INSTANCE).bytes(key_suffix(&key, 2)).key());
             }
         }
         Ok(merged.into_iter().take(BATCH_ROWS).map(|key| (key, None)).collect())

@@ -46,8 +46,8 @@ impl State<'_> {
     /// All children of the execution, in scheduling order.
     pub(crate) fn children(&self, instance: &Instance) -> Loaded<Vec<(TaskKey, ChildRow)>> {
         let count = usize::try_from(instance.row.children).unwrap_or(usize::MAX);
-        let room = keys::of(keys::CHILD, instance.row.number);
-        let rows = if count == 0 { Vec::new() } else { self.tx.range(&Range::all(room, count))? };
+        let prefix = keys::of(keys::CHILD, instance.row.number);
+        let rows = if count == 0 { Vec::new() } else { self.tx.range(&Range::all(prefix, count))? };
         Ok(rows.iter().filter_map(|(key, bytes)| Some((keys::task_of(key)?, decode(bytes)))).collect())
     }
 
@@ -66,11 +66,11 @@ impl State<'_> {
         let earlier = keys::earlier_child(instance.row.family, task);
         self.tx.want([present.clone(), earlier.clone()])?;
         // Another incarnation of the child has a different parent or parent execution.
-        let is_meant = |row: &ChildRow| row.parent == *parent;
-        if let Some(row) = self.tx.get(&present)?.filter(is_meant) {
+        let is_match = |row: &ChildRow| row.parent == *parent;
+        if let Some(row) = self.tx.get(&present)?.filter(is_match) {
             self.tx.put(present, &ChildRow { standing: ChildStatus::Removed.into(), ..row })?;
         }
-        if self.tx.get(&earlier)?.is_some_and(|row| is_meant(&row)) {
+        if self.tx.get(&earlier)?.is_some_and(|row| is_match(&row)) {
             self.tx.remove(earlier)?;
         }
         Ok(())

@@ -58,10 +58,10 @@ impl HistoryHead {
         self.bytes
     }
 
-    /// Splits off and counts the events for the last chunk: as many as it takes to reach `room` bytes.
-    fn fill<'a>(&mut self, events: &mut &'a [u8], room: usize, has_references: bool) -> &'a [u8] {
+    /// Splits off and counts the events for the last chunk: as many as it takes to reach `remaining` bytes.
+    fn fill<'a>(&mut self, events: &mut &'a [u8], remaining: usize, has_references: bool) -> &'a [u8] {
         let all = *events;
-        while all.len() - events.len() < room
+        while all.len() - events.len() < remaining
             && let Some(tag) = events.split_off_first()
         {
             let event = wire::take_delimited(events).expect("an addition holds whole events");

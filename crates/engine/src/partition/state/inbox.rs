@@ -10,7 +10,7 @@ use prost::encoding::decode_varint;
 use crate::event::{EventKind, HistoryEvent};
 use crate::limits::REWIND_BYTES_MAX;
 use crate::partition::state::instances::Instance;
-use crate::partition::state::queue::{Look, Queue, QueueChunk};
+use crate::partition::state::queue::{Queue, QueueChunk, ScanControl};
 use crate::partition::state::{State, keys};
 use crate::rows::Loaded;
 use crate::wire;
@@ -96,8 +96,8 @@ impl InboxItem {
 
     /// Whether later items may join this item's turn. They may not join a turn without events, which is how a worker
     /// recognises that it is rerunning the last turn after a rewind.
-    pub(crate) fn goes_with_others(&self) -> Look {
-        if self.execution == NO_EXECUTION { Look::Enough } else { Look::Further }
+    pub(crate) fn goes_with_others(&self) -> ScanControl {
+        if self.execution == NO_EXECUTION { ScanControl::Enough } else { ScanControl::Further }
     }
 
     /// Validates all items of a stored chunk.
@@ -109,7 +109,7 @@ impl InboxItem {
 
 impl Instance {
     pub(crate) fn inbox_queue(&self) -> Queue<'_> {
-        Queue { room: keys::INBOX, number: self.row.life, owner: self.id.as_str() }
+        Queue { table: keys::INBOX, number: self.row.life, owner: self.id.as_str() }
     }
 }
 
@@ -158,14 +158,14 @@ impl State<'_> {
     /// addressed to another execution or to none.
     pub(crate) fn inbox_items_of(&self, instance: &Instance, mut events: u32, delivered: u32) -> Loaded<u32> {
         let mut items = 0;
-        instance.inbox_queue().look(&self.tx, instance.row.inbox, |item| {
+        instance.inbox_queue().scan(&self.tx, instance.row.inbox, |item| {
             let was_shown = InboxItem::read(item).is_for(instance.row.number);
             if items == delivered || (was_shown && events == 0) {
-                return Look::Enough;
+                return ScanControl::Enough;
             }
             events -= u32::from(was_shown);
             items += 1;
-            Look::Further
+            ScanControl::Further
         })?;
         Ok(items)
     }
@@ -173,13 +173,13 @@ impl State<'_> {
     /// The queued external events, in order, within the byte limit of a rewind.
     pub(crate) fn unread_events(&self, instance: &Instance) -> Loaded<Vec<HistoryEvent>> {
         let (mut events, mut bytes) = (Vec::new(), 0);
-        instance.inbox_queue().look(&self.tx, instance.row.inbox, |item| {
+        instance.inbox_queue().scan(&self.tx, instance.row.inbox, |item| {
             bytes += item.len() as u64;
             // Task results, numerous after a fan-out, are addressed to one execution and need no decoding.
             let item = Some(InboxItem::read(item)).filter(|item| item.execution == 0);
             let event = item.and_then(|item| HistoryEvent::decode(item.event).ok());
             events.extend(event.filter(|event| matches!(event.kind, Some(EventKind::EventRaised(_)))));
-            if bytes > REWIND_BYTES_MAX { Look::Enough } else { Look::Further }
+            if bytes > REWIND_BYTES_MAX { ScanControl::Enough } else { ScanControl::Further }
         })?;
         Ok(events)
     }

@@ -163,7 +163,7 @@ impl AnsweredTurn {
 
 /// The parameters of a new instance.
 #[derive(Debug, Clone)]
-pub(crate) struct Birth {
+pub(crate) struct NewInstance {
     pub(crate) name: Text,
     pub(crate) version: Option<Text>,
     pub(crate) execution: Text,
@@ -278,7 +278,7 @@ impl State<'_> {
     }
 
     /// A new instance, not stored yet.
-    pub(crate) fn give_birth(&mut self, id: &InstanceId, birth: Birth) -> Instance {
+    pub(crate) fn new_instance(&mut self, id: &InstanceId, birth: NewInstance) -> Instance {
         let until = birth.scheduled_start.filter(|start| *start > self.at);
         let row = InstanceRow {
             name: birth.name,
@@ -328,7 +328,7 @@ impl State<'_> {
     }
 
     /// Starts a new incarnation for the inbox and payloads, while the old one's rows are swept.
-    pub(crate) fn begin_life(&mut self, instance: &mut Instance) {
+    pub(crate) fn begin_incarnation(&mut self, instance: &mut Instance) {
         instance.row.life = self.meta.take_number();
         instance.row.inbox = None;
         instance.row.values = 0;

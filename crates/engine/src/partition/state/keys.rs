@@ -69,32 +69,32 @@ impl TaskKey {
 }
 
 pub(crate) fn meta() -> Key {
-    KeyBuilder::room(META).key()
+    KeyBuilder::table(META).key()
 }
 
 pub(crate) fn instance(id: &InstanceId) -> Key {
-    KeyBuilder::room(INSTANCE).text(id.as_str()).key()
+    KeyBuilder::table(INSTANCE).text(id.as_str()).key()
 }
 
 /// An instance's payload. `which` is the number of a [`super::values::Value`].
-pub(crate) fn value(life: u64, which: u8) -> Key {
-    KeyBuilder::room(VALUE).number(life).byte(which).key()
+pub(crate) fn value(generation: u64, which: u8) -> Key {
+    KeyBuilder::table(VALUE).number(generation).byte(which).key()
 }
 
 pub(crate) fn history(execution: u64, chunk: u32) -> Key {
-    KeyBuilder::room(HISTORY).number(execution).small(chunk).key()
+    KeyBuilder::table(HISTORY).number(execution).small(chunk).key()
 }
 
-pub(crate) fn inbox(life: u64, chunk: u32) -> Key {
-    KeyBuilder::room(INBOX).number(life).small(chunk).key()
+pub(crate) fn inbox(generation: u64, chunk: u32) -> Key {
+    KeyBuilder::table(INBOX).number(generation).small(chunk).key()
 }
 
 pub(crate) fn activity(execution: u64, task: TaskKey) -> Key {
-    task.on(KeyBuilder::room(ACTIVITY).number(execution)).key()
+    task.on(KeyBuilder::table(ACTIVITY).number(execution)).key()
 }
 
 pub(crate) fn activity_input(execution: u64, task: TaskKey) -> Key {
-    task.on(KeyBuilder::room(ACTIVITY_INPUT).number(execution)).key()
+    task.on(KeyBuilder::table(ACTIVITY_INPUT).number(execution)).key()
 }
 
 /// The task in the key of an activity or a child.
@@ -107,109 +107,109 @@ pub(crate) fn task_of(key: &Key) -> Option<TaskKey> {
 }
 
 pub(crate) fn child(execution: u64, task: TaskKey) -> Key {
-    task.on(KeyBuilder::room(CHILD).number(execution)).key()
+    task.on(KeyBuilder::table(CHILD).number(execution)).key()
 }
 
 /// A child of an execution that continued as new. `family` is from [`super::instances::InstanceRow`].
 pub(crate) fn earlier_child(family: u64, task: TaskKey) -> Key {
-    task.on(KeyBuilder::room(EARLIER_CHILD).number(family)).key()
+    task.on(KeyBuilder::table(EARLIER_CHILD).number(family)).key()
 }
 
 pub(crate) fn timer_due(due: Timestamp, execution: u64, task: TaskKey) -> Key {
-    task.on(KeyBuilder::room(TIMER_DUE).time(due).number(execution)).key()
+    task.on(KeyBuilder::table(TIMER_DUE).time(due).number(execution)).key()
 }
 
 pub(crate) fn timer(execution: u64, task: TaskKey) -> Key {
-    task.on(KeyBuilder::room(TIMER).number(execution)).key()
+    task.on(KeyBuilder::table(TIMER).number(execution)).key()
 }
 
 /// The key prefix of an execution's or incarnation's rows in one table.
-pub(crate) fn of(room: u8, number: u64) -> KeyBuilder {
-    KeyBuilder::room(room).number(number)
+pub(crate) fn of(table: u8, number: u64) -> KeyBuilder {
+    KeyBuilder::table(table).number(number)
 }
 
 pub(crate) fn outbox(to: PartitionId, sequence: u64) -> Key {
-    KeyBuilder::room(OUTBOX).small(to.0).number(sequence).key()
+    KeyBuilder::table(OUTBOX).small(to.0).number(sequence).key()
 }
 
 pub(crate) fn outbox_cursor(to: PartitionId) -> Key {
-    KeyBuilder::room(OUTBOX_CURSOR).small(to.0).key()
+    KeyBuilder::table(OUTBOX_CURSOR).small(to.0).key()
 }
 
 pub(crate) fn received(from: PartitionId) -> Key {
-    KeyBuilder::room(RECEIVED).small(from.0).key()
+    KeyBuilder::table(RECEIVED).small(from.0).key()
 }
 
 pub(crate) fn orphan(from: PartitionId, lineage: u64, sequence: u64) -> Key {
-    KeyBuilder::room(ORPHAN).small(from.0).number(lineage).number(sequence).key()
+    KeyBuilder::table(ORPHAN).small(from.0).number(lineage).number(sequence).key()
 }
 
 pub(crate) fn request(id: &RequestId) -> Key {
-    KeyBuilder::room(REQUEST).bounded_text(&id.source).number(id.counter).key()
+    KeyBuilder::table(REQUEST).bounded_text(&id.source).number(id.counter).key()
 }
 
 pub(crate) fn request_age(at: Timestamp, id: &RequestId) -> Key {
-    KeyBuilder::room(REQUEST_AGE).time(at).bounded_text(&id.source).number(id.counter).key()
+    KeyBuilder::table(REQUEST_AGE).time(at).bounded_text(&id.source).number(id.counter).key()
 }
 
 pub(crate) fn sweep(id: &InstanceId, number: u64) -> Key {
-    KeyBuilder::room(SWEEP).bounded_text(id.as_str()).number(number).key()
+    KeyBuilder::table(SWEEP).bounded_text(id.as_str()).number(number).key()
 }
 
 pub(crate) fn termination(id: &InstanceId) -> Key {
-    KeyBuilder::room(TERMINATION).text(id.as_str()).key()
+    KeyBuilder::table(TERMINATION).text(id.as_str()).key()
 }
 
 pub(crate) fn finished(at: Timestamp, id: &InstanceId) -> Key {
-    KeyBuilder::room(FINISHED).time(at).text(id.as_str()).key()
+    KeyBuilder::table(FINISHED).time(at).text(id.as_str()).key()
 }
 
 /// A status index entry. `list` is the number of a [`super::listed::Listed`].
 pub(crate) fn listed(list: u8, id: &InstanceId) -> Key {
-    KeyBuilder::room(LISTED).byte(list).text(id.as_str()).key()
+    KeyBuilder::table(LISTED).byte(list).text(id.as_str()).key()
 }
 
 pub(crate) fn entity(id: &EntityId) -> Key {
-    KeyBuilder::room(ENTITY).text(id.as_str()).key()
+    KeyBuilder::table(ENTITY).text(id.as_str()).key()
 }
 
 pub(crate) fn entity_state(number: u64) -> Key {
-    KeyBuilder::room(ENTITY_STATE).number(number).key()
+    KeyBuilder::table(ENTITY_STATE).number(number).key()
 }
 
 /// A scheduled entity operation.
 pub(crate) fn scheduled(due: Timestamp, task: TaskKey) -> Key {
-    task.on(KeyBuilder::room(SCHEDULED).time(due)).key()
+    task.on(KeyBuilder::table(SCHEDULED).time(due)).key()
 }
 
 /// A critical section's pending lock request. `number` is the entity's incarnation.
 pub(crate) fn lock_request(number: u64, section: &Section) -> Key {
-    let key = KeyBuilder::room(LOCK_REQUEST).number(number).bounded_text(&section.instance);
+    let key = KeyBuilder::table(LOCK_REQUEST).number(number).bounded_text(&section.instance);
     key.bounded_text(&section.execution).text(&section.id).key()
 }
 
 pub(crate) fn locked(id: &EntityId) -> Key {
-    KeyBuilder::room(LOCKED).text(id.as_str()).key()
+    KeyBuilder::table(LOCKED).text(id.as_str()).key()
 }
 
 /// A large payload, by content hash.
 pub(crate) fn payload(hash: PayloadHash) -> Key {
-    KeyBuilder::room(PAYLOAD).bytes(&hash.0).key()
+    KeyBuilder::table(PAYLOAD).bytes(&hash.0).key()
 }
 
 pub(crate) fn payload_part(hash: PayloadHash, part: u32) -> Key {
-    KeyBuilder::room(PAYLOAD_PART).bytes(&hash.0).small(part).key()
+    KeyBuilder::table(PAYLOAD_PART).bytes(&hash.0).small(part).key()
 }
 
 pub(crate) fn payload_idle(until: Timestamp, hash: PayloadHash) -> Key {
-    KeyBuilder::room(PAYLOAD_IDLE).time(until).bytes(&hash.0).key()
+    KeyBuilder::table(PAYLOAD_IDLE).time(until).bytes(&hash.0).key()
 }
 
 /// Whether this row may hold payload references. Excludes payloads themselves, the meta row, and feed rows, where the
 /// end of a name plus the next tag could look like one.
 pub(crate) fn holds_references(key: &Key) -> bool {
     !matches!(
-        key.room(),
+        key.table(),
         META | PAYLOAD
             | PAYLOAD_PART
             | PAYLOAD_IDLE

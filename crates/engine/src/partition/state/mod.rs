@@ -47,7 +47,7 @@ pub(crate) struct State<'a> {
     sends: BTreeMap<PartitionId, u64>,
     ordinal: u32,
     /// This entry has appended a feed event.
-    pub(crate) has_told: bool,
+    pub(crate) has_feed_event: bool,
 }
 
 impl<'a> State<'a> {
@@ -64,7 +64,7 @@ impl<'a> State<'a> {
             effects: Effects::none(),
             sends: BTreeMap::new(),
             ordinal: 0,
-            has_told: false,
+            has_feed_event: false,
         })
     }
 

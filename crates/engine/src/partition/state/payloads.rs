@@ -87,8 +87,8 @@ impl State<'_> {
         }
         let mut row = before;
         let known = usize::try_from(before.stored - command.offset).unwrap_or(usize::MAX);
-        let room = usize::try_from(before.bytes - before.stored).unwrap_or(0);
-        let end = command.part.len().min(known.saturating_add(room));
+        let remaining = usize::try_from(before.bytes - before.stored).unwrap_or(0);
+        let end = command.part.len().min(known.saturating_add(remaining));
         if known < end {
             let part = command.part.slice(known..end);
             row.stored += u32::try_from(part.len()).unwrap_or(0);
@@ -196,8 +196,8 @@ impl State<'_> {
         if self.meta.payloads == 0 {
             return Ok(Vec::new());
         }
-        let (room, limit) = (KeyBuilder::room(keys::PAYLOAD_IDLE), PARTS_REMOVED_MAX as usize);
-        self.tx.range(&Range { from: room.clone().key(), to: room.time(to).key(), limit })
+        let (prefix, limit) = (KeyBuilder::table(keys::PAYLOAD_IDLE), PARTS_REMOVED_MAX as usize);
+        self.tx.range(&Range { from: prefix.clone().key(), to: prefix.time(to).key(), limit })
     }
 
     /// Removes parts from the end, so that a prefix remains. Returns whether all are removed.
@@ -231,8 +231,8 @@ impl State<'_> {
         if self.meta.payloads == 0 {
             return Ok(None);
         }
-        let room = KeyBuilder::room(keys::PAYLOAD_IDLE);
-        let range = Range { from: room.clone().time(from).key(), to: room.end(), limit: 1 };
+        let prefix = KeyBuilder::table(keys::PAYLOAD_IDLE);
+        let range = Range { from: prefix.clone().time(from).key(), to: prefix.end(), limit: 1 };
         let first = self.tx.range(&range)?;
         Ok(first.first().map(|(_, row)| decode::<IdleRow>(row).until.into()))
     }

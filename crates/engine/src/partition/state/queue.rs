@@ -78,7 +78,7 @@ impl Row for QueueChunk {
 /// A queue's owner and the location of its chunks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Queue<'a> {
-    pub(crate) room: u8,
+    pub(crate) table: u8,
     /// Keys the chunks. Invariant: never reused by another queue of the table.
     pub(crate) number: u64,
     pub(crate) owner: &'a str,
@@ -86,7 +86,7 @@ pub(crate) struct Queue<'a> {
 
 impl Queue<'_> {
     fn chunk(&self, chunk: u32) -> Key {
-        keys::of(self.room, self.number).small(chunk).key()
+        keys::of(self.table, self.number).small(chunk).key()
     }
 
     fn begin_chunk(&self) -> QueueChunk {
@@ -113,11 +113,11 @@ impl Queue<'_> {
     }
 
     /// Visits the queued items in order, until `visit` stops the scan.
-    pub(crate) fn look(
+    pub(crate) fn scan(
         &self,
         tx: &Transaction,
         head: Option<QueueHead>,
-        mut visit: impl FnMut(Bytes) -> Look,
+        mut visit: impl FnMut(Bytes) -> ScanControl,
     ) -> Loaded<()> {
         let Some(head) = head else { return Ok(()) };
         let mut skip = usize::try_from(head.skip).unwrap_or(usize::MAX);
@@ -125,7 +125,7 @@ impl Queue<'_> {
             self.want_ahead(tx, head.chunks(), number)?;
             let Some(chunk) = tx.peek_bytes(&self.chunk(number))? else { continue };
             for item in wire::repeated(chunk, ITEMS).skip(std::mem::take(&mut skip)) {
-                if visit(chunk.slice_ref(item)) == Look::Enough {
+                if visit(chunk.slice_ref(item)) == ScanControl::Enough {
                     return Ok(());
                 }
             }
@@ -136,7 +136,7 @@ impl Queue<'_> {
 
 /// Whether a scan of a queue continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum ScanControl {
     Further,
     Enough,
 }

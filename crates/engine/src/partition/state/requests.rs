@@ -105,7 +105,7 @@ impl State<'_> {
     /// in one order.
     fn filed_at(&self, request: &RequestId) -> Timestamp {
         let ahead = limits::REQUEST_WINDOW_SECONDS - limits::CALL_WINDOW_SECONDS;
-        if request.is_of_gateway() { self.at.minus(Duration::from_secs(ahead)) } else { self.at }
+        if request.is_from_gateway() { self.at.minus(Duration::from_secs(ahead)) } else { self.at }
     }
 
     fn clear_old_requests(&mut self) -> Loaded<()> {
@@ -115,8 +115,8 @@ impl State<'_> {
             return Ok(());
         }
         let over = self.at.minus(window);
-        let room = KeyBuilder::room(keys::REQUEST_AGE);
-        let range = Range { from: room.clone().key(), to: room.time(over).key(), limit: CLEARED_MAX };
+        let prefix = KeyBuilder::table(keys::REQUEST_AGE);
+        let range = Range { from: prefix.clone().key(), to: prefix.time(over).key(), limit: CLEARED_MAX };
         let old = self.tx.range(&range)?;
         let ages: Vec<RequestAgeRow> = old.iter().map(|(_, bytes)| decode(bytes)).collect();
         self.tx.want(ages.iter().map(|age| keys::request(&age.request)))?;

@@ -67,14 +67,14 @@ impl DueRow {
 
 /// The first timers, due before `to`.
 pub(crate) fn due_before(to: Timestamp, limit: usize) -> Range {
-    let room = KeyBuilder::room(keys::TIMER_DUE);
-    Range { from: room.clone().key(), to: room.time(to).key(), limit }
+    let prefix = KeyBuilder::table(keys::TIMER_DUE);
+    Range { from: prefix.clone().key(), to: prefix.time(to).key(), limit }
 }
 
 /// The first timers due at `from` or later.
 pub(crate) fn due_from(from: Timestamp, limit: usize) -> Range {
-    let room = KeyBuilder::room(keys::TIMER_DUE);
-    Range { from: room.clone().time(from).key(), to: room.end(), limit }
+    let prefix = KeyBuilder::table(keys::TIMER_DUE);
+    Range { from: prefix.clone().time(from).key(), to: prefix.end(), limit }
 }
 
 impl State<'_> {

@@ -100,7 +100,7 @@ impl Overlay {
 
     fn record(&mut self, index: u64, Change { key, old, new }: Change) {
         let is_removal = new.is_none();
-        let is_scanned = self.scanned.contains(key.room().into());
+        let is_scanned = self.scanned.contains(key.table().into());
         if is_scanned && !is_removal && !mutants::active(mutants::GAP_HIDES_A_NEW_ROW) {
             self.gaps.fill(&key);
         }
@@ -139,7 +139,7 @@ impl Overlay {
         }
         let (key, row) = self.rows.remove(slot);
         self.bytes -= weight(&key, &row.newest);
-        if self.scanned.contains(key.room().into()) {
+        if self.scanned.contains(key.table().into()) {
             self.order.remove(&key);
         }
     }
@@ -211,11 +211,11 @@ impl Overlay {
 
     fn order_tables(&mut self, from: &Key, to: &Key) {
         // A bare tag is the first key of its table.
-        let tags = u32::from(from.room())..u32::from(to.room()) + u32::from(to.as_bytes().len() > 1);
+        let tags = u32::from(from.table())..u32::from(to.table()) + u32::from(to.as_bytes().len() > 1);
         if tags.clone().all(|tag| self.scanned.contains(tag)) {
             return;
         }
-        let rows = self.rows.iter().filter(|(_, key, _)| tags.contains(&u32::from(key.room())));
+        let rows = self.rows.iter().filter(|(_, key, _)| tags.contains(&u32::from(key.table())));
         self.order.extend(rows.map(|(slot, key, _)| (key.clone(), slot)));
         for tag in tags {
             self.scanned.set(tag, true);

@@ -7,11 +7,11 @@ use std::fmt::Write as _;
 use engine::catalog::*;
 use engine::id::HubId;
 use engine::partition::command::Moment;
-use engine::partition::feed::command::{LeaseEvent, LeasePlace, LeaseStands};
+use engine::partition::feed::command::{LeaseCursor, LeaseEvent, LeaseState};
 
 use crate::catalog::{Line, Machine};
 use crate::feed;
-use crate::support::Dice;
+use crate::support::TestRng;
 
 const CAUSES: [(&str, LeaseCause); 9] = [
     ("created", LeaseCause::Created),
@@ -55,25 +55,25 @@ pub(crate) fn command(words: &Line<'_>) -> Command {
             let by = words.value("by");
             Command::NoteReturn(NoteReturn { hub, version, is_approved: !by.is_empty(), by })
         }
-        "note-unsettled" => unsettled(words, hub),
+        "note-unsettled" => unknown_writes(words, hub),
         "lease-policy" => {
-            let said = |key: &str| Some(words.value(key)).filter(|value| !value.is_empty());
+            let non_empty = |key: &str| Some(words.value(key)).filter(|value| !value.is_empty());
             let second = |at: String| engine::time::Timestamp::new(at.parse().unwrap(), 0).into();
             Command::SetLeasePolicy(SetLeasePolicy {
                 hub,
                 version,
                 keeps_sites: words.value("sites") == "kept",
                 policy: LeasePolicy {
-                    preferred: said("prefer"),
+                    preferred: non_empty("prefer"),
                     follow_workers: words.optional("follow"),
                     ownership: i32::try_from(words.number("ownership")).unwrap(),
-                    failover_paused_until: said("paused").map(second),
-                    elsewhere: said("elsewhere")
+                    failover_paused_until: non_empty("paused").map(second),
+                    elsewhere: non_empty("elsewhere")
                         .iter()
                         .flat_map(|names| names.split(','))
                         .map(str::to_owned)
                         .collect(),
-                    fail_back: said("back").map(|times| FailBack {
+                    fail_back: non_empty("back").map(|times| FailBack {
                         stable_seconds: 60,
                         returns_max: times.parse().unwrap(),
                         window: None,
@@ -81,9 +81,13 @@ pub(crate) fn command(words: &Line<'_>) -> Command {
                         is_approved_first: words.number("approve") == 1,
                     }),
                     other_apps: i32::try_from(words.number("others")).unwrap(),
-                    activities: said("places").iter().flat_map(|all| all.split(',')).map(place).collect(),
-                    grants: said("grants").iter().flat_map(|all| all.split(',')).map(grant).collect(),
-                    drained: said("drained")
+                    activities: non_empty("places")
+                        .iter()
+                        .flat_map(|all| all.split(','))
+                        .map(place)
+                        .collect(),
+                    grants: non_empty("grants").iter().flat_map(|all| all.split(',')).map(grant).collect(),
+                    drained: non_empty("drained")
                         .iter()
                         .flat_map(|all| all.split(','))
                         .map(str::to_owned)
@@ -110,7 +114,7 @@ fn granted(words: &Line<'_>, hub: u32) -> Command {
     })
 }
 
-fn unsettled(words: &Line<'_>, hub: u32) -> Command {
+fn unknown_writes(words: &Line<'_>, hub: u32) -> Command {
     let (node, at) = (words.number("node"), Moment::default());
     let write = |write: &str| {
         let (verb, instance) = write.split_once(':').unwrap();
@@ -126,19 +130,21 @@ pub(crate) fn run(machine: &Machine, words: &Line<'_>) -> String {
     match words.word(0).as_str() {
         "lease" => {
             let lease = machine.see(|rows| lease(rows, hub()));
-            lease.map_or_else(|| "no hub\n".to_owned(), |lease| told(&lease) + "\n")
+            lease.map_or_else(|| "no hub\n".to_owned(), |lease| format_lease(&lease) + "\n")
         }
-        "leases" => machine.see(leases).iter().map(|lease| told(lease) + "\n").collect(),
+        "leases" => machine.see(leases).iter().map(|lease| format_lease(lease) + "\n").collect(),
         "receipts" => {
             let receipts = machine.see(|rows| changes_of_lease(rows, hub()));
-            receipts.iter().map(|receipt| told_receipt(receipt) + "\n").collect()
+            receipts.iter().map(|receipt| format_receipt(receipt) + "\n").collect()
         }
         "news" => {
             let (lease, changes) =
                 (machine.see(|rows| lease(rows, hub())), machine.see(|rows| changes_of_lease(rows, hub())));
             let after = Some(words.value("after")).filter(|after| !after.is_empty());
-            let news = news_of_lease(&lease.unwrap(), &changes, after.map(|after| feed::place(&after)));
-            news.map_or_else(|| "no news\n".to_owned(), |(place, events)| told_news(place, &events))
+            let lease_events =
+                lease_events_since(&lease.unwrap(), &changes, after.map(|after| feed::place(&after)));
+            lease_events
+                .map_or_else(|| "no news\n".to_owned(), |(place, events)| format_lease_event(place, &events))
         }
         other => panic!("no verb {other:?}"),
     }
@@ -158,20 +164,20 @@ fn grant(text: &str) -> WorkerGrant {
 }
 
 /// Formats a site, with its app if it has one.
-fn told_party(site: &str, app: &str) -> String {
+fn format_party(site: &str, app: &str) -> String {
     if app.is_empty() { site.to_owned() } else { format!("{site}/{app}") }
 }
 
-fn told_news(place: LeasePlace, events: &[LeaseEvent]) -> String {
-    let stands = match place.stands() {
-        LeaseStands::Moving => "-",
-        LeaseStands::Granted => "",
-        LeaseStands::Unowned => "!",
+fn format_lease_event(place: LeaseCursor, events: &[LeaseEvent]) -> String {
+    let state = match place.stands() {
+        LeaseState::Moving => "-",
+        LeaseState::Granted => "",
+        LeaseState::Unowned => "!",
     };
-    let mut text = format!("up to {}{stands}\n", place.epoch);
+    let mut text = format!("up to {}{state}\n", place.epoch);
     for event in events {
         let LeaseEvent { epoch, by, operation, .. } = event;
-        let (from, to) = (told_party(&event.from, &event.from_app), told_party(&event.to, &event.to_app));
+        let (from, to) = (format_party(&event.from, &event.from_app), format_party(&event.to, &event.to_app));
         let (what, why, at) =
             (feed::word(event.what), cause(event.cause), event.at.map_or(0, |at| at.seconds));
         writeln!(text, "  {at} {what}: [{from}] to [{to}] epoch {epoch} {why} by [{by}] as [{operation}]")
@@ -180,16 +186,16 @@ fn told_news(place: LeasePlace, events: &[LeaseEvent]) -> String {
     text
 }
 
-pub(crate) fn told(lease: &Lease) -> String {
+pub(crate) fn format_lease(lease: &Lease) -> String {
     let Lease { hub, epoch, since, by, version, policy, .. } = lease;
-    let (why, owner) = (cause(lease.cause), told_party(&lease.owner, &lease.app));
+    let (why, owner) = (cause(lease.cause), format_party(&lease.owner, &lease.app));
     let mut text = format!(
         "lease {hub} version {version}: [{owner}] epoch {epoch} since {} {why} by [{by}]",
         since.seconds
     );
     if let Some(moving) = &lease.moving {
         let LeaseMove { epoch, by, operation, began, expires, .. } = moving;
-        let to = told_party(&moving.to, &moving.app);
+        let to = format_party(&moving.to, &moving.app);
         let expires = expires.map_or_else(|| "never".to_owned(), |expires| expires.seconds.to_string());
         let (why, began) = (cause(moving.cause), began.seconds);
         write!(text, "\n  moves to [{to}] epoch {epoch} {why} by [{by}] as [{operation}] since {began}, expires {expires}")
@@ -225,8 +231,8 @@ pub(crate) fn told(lease: &Lease) -> String {
         if !policy.drained.is_empty() {
             write!(text, ", not to {:?}", policy.drained).unwrap();
         }
-        if let Some(silence) = policy.silence_max() {
-            write!(text, ", gone after {silence:?}").unwrap();
+        if let Some(failure_timeout) = policy.silence_max() {
+            write!(text, ", gone after {failure_timeout:?}").unwrap();
         }
         for ActivityPlace { activity, site, .. } in &policy.activities {
             write!(text, ", {activity} at {:?} {site}", policy.place_of(activity).0).unwrap();
@@ -238,9 +244,10 @@ pub(crate) fn told(lease: &Lease) -> String {
     text
 }
 
-fn told_receipt(receipt: &LeaseChange) -> String {
+fn format_receipt(receipt: &LeaseChange) -> String {
     let LeaseChange { epoch, epoch_before, by, operation, began, ended, .. } = receipt;
-    let (from, to) = (told_party(&receipt.from, &receipt.from_app), told_party(&receipt.to, &receipt.to_app));
+    let (from, to) =
+        (format_party(&receipt.from, &receipt.from_app), format_party(&receipt.to, &receipt.to_app));
     let (why, began, ended) = (cause(receipt.cause), began.seconds, ended.seconds);
     let pause = receipt.pause_ms.map_or_else(String::new, |pause| format!(", {pause} ms without an owner"));
     let open = receipt.open.map_or_else(String::new, |OpenWork { activities, timers }| {
@@ -258,13 +265,13 @@ fn told_receipt(receipt: &LeaseChange) -> String {
 }
 
 /// A random lease command, valid or not.
-pub(crate) fn random_line(dice: &mut Dice, hub: usize) -> String {
-    let (version, site) = (dice.below(8), dice.below(4));
-    match dice.below(4) {
-        0 => format!("grant-lease {hub} epoch={} to=s{site}", 1 + dice.below(8)),
+pub(crate) fn random_line(rng: &mut TestRng, hub: usize) -> String {
+    let (version, site) = (rng.below(8), rng.below(4));
+    match rng.below(4) {
+        0 => format!("grant-lease {hub} epoch={} to=s{site}", 1 + rng.below(8)),
         1 => format!("lease-policy {hub} version={version} prefer=s{site}"),
         _ => {
-            let (cause, known) = (CAUSES[dice.below(9)].0, dice.below(9));
+            let (cause, known) = (CAUSES[rng.below(9)].0, rng.below(9));
             format!("move-lease {hub} version={version} to=s{site} cause={cause} known={known} seconds=3")
         }
     }

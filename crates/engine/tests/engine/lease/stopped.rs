@@ -20,7 +20,7 @@ struct Hub {
 }
 
 impl Hub {
-    fn on_its_way() -> Self {
+    fn mid_move() -> Self {
         let mut hub = Self { catalog: Catalog::default(), partitions: Vec::new() };
         for site in ["west", "east", "south"] {
             hub.ask(&format!("register {site} join={site} site={site}"));
@@ -55,7 +55,7 @@ impl Hub {
     }
 
     /// Completes the move from the lease record alone.
-    fn carry_on(&mut self) {
+    fn advance_move(&mut self) {
         let moving = self.lease().moving.unwrap();
         self.raise(PARTITIONS as usize, (moving.epoch, &moving.to));
         let granted = self.ask(&format!("grant-lease 1 epoch={} to={}", moving.epoch, moving.to));
@@ -79,14 +79,14 @@ fn a_move_interrupted_after_any_number_of_partitions_ends_with_one_owner() {
         ("move-lease 1 version=2 to=south cause=failover", "south"),
     ];
     for (raised, (then, owner)) in (0..=8).flat_map(|raised| cases.map(|case| (raised, case))) {
-        let mut hub = Hub::on_its_way();
+        let mut hub = Hub::mid_move();
         hub.raise(raised, (2, "east"));
         let expected = |at| if at < raised { (2, "east".to_owned()) } else { (1, "west".to_owned()) };
         assert_eq!(hub.owners(), (0..8).map(expected).collect::<Vec<_>>(), "each has one owner meanwhile");
         if !then.is_empty() {
             assert!(matches!(hub.ask(then), Reply::Lease(_)), "{then}");
         }
-        hub.carry_on();
+        hub.advance_move();
         // The original controller wakes up and continues where it stopped.
         hub.raise(PARTITIONS as usize, (2, "east"));
         hub.ask("grant-lease 1 epoch=2 to=east");

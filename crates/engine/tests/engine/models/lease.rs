@@ -58,13 +58,13 @@ enum Action {
 }
 
 /// The visited states of one kind of machine, and their transitions.
-struct Met<M, S> {
+struct VisitedStates<M, S> {
     machines: Vec<(M, S)>,
     numbers: BTreeMap<S, usize>,
     steps: BTreeMap<(usize, String), usize>,
 }
 
-impl<M: Clone, S: Clone + Ord> Met<M, S> {
+impl<M: Clone, S: Clone + Ord> VisitedStates<M, S> {
     fn new(first: M, seen: S) -> Self {
         let numbers = [(seen.clone(), 0)].into();
         Self { machines: vec![(first, seen)], numbers, steps: BTreeMap::new() }
@@ -110,8 +110,8 @@ impl Record {
 }
 
 struct Machines {
-    catalogs: Met<Catalog, Record>,
-    partitions: Met<support::Machine, Owned>,
+    catalogs: VisitedStates<Catalog, Record>,
+    partitions: VisitedStates<support::Machine, Owned>,
     bug: Bug,
 }
 
@@ -156,7 +156,8 @@ impl Machines {
         partition.apply(Command::StartOrchestration(start));
         let first = see(&catalog);
         let seen = owned(&mut partition);
-        let (catalogs, partitions) = (Met::new(catalog, first), Met::new(partition, seen));
+        let (catalogs, partitions) =
+            (VisitedStates::new(catalog, first), VisitedStates::new(partition, seen));
         Self { catalogs, partitions, bug: Bug::here() }
     }
 
@@ -170,7 +171,7 @@ impl Machines {
         self.bug.switch_on();
         let catalog = self.catalogs.step(world.catalog, name, |machine| {
             let version = machine.see(|rows| lease(rows, HubId(HUB))).unwrap().version;
-            ask_at_one_time(machine, command(version));
+            apply_at_fixed_time(machine, command(version));
             see(machine)
         });
         if catalog == world.catalog {
@@ -245,7 +246,7 @@ impl Machines {
     }
 
     /// Whether a single controller that knows only the lease record reaches a stable owner from this state.
-    fn comes_to_rest(&mut self, world: &World) -> bool {
+    fn converges(&mut self, world: &World) -> bool {
         let mut world = world.clone();
         for _ in 0..3 {
             let (site, app) = self.catalogs.see(world.catalog).given().1.clone();
@@ -254,8 +255,8 @@ impl Machines {
                 world = next;
             }
             let Some((epoch, to)) = self.catalogs.see(world.catalog).moving.clone() else { return true };
-            let is_it = |ordered: &Ordered| (ordered.epoch, &ordered.to) == (epoch, &to);
-            let last = world.ordered.iter().position(is_it).unwrap();
+            let is_match = |ordered: &Ordered| (ordered.epoch, &ordered.to) == (epoch, &to);
+            let last = world.ordered.iter().position(is_match).unwrap();
             for at in 0..PARTITIONS {
                 world = self.raise(&world, at, last);
             }
@@ -277,7 +278,7 @@ fn see(catalog: &Catalog) -> Record {
 }
 
 /// Applies a command at a fixed time, so that states do not differ by time alone.
-fn ask_at_one_time(catalog: &mut Catalog, command: catalog::Command) {
+fn apply_at_fixed_time(catalog: &mut Catalog, command: catalog::Command) {
     catalog.index = 100;
     catalog.apply(command);
 }
@@ -344,7 +345,7 @@ impl Model for Leases {
             }),
             Property::always(
                 "somebody who knows the record alone brings the hub to an owner",
-                |model: &Self, world: &World| model.machines().comes_to_rest(world),
+                |model: &Self, world: &World| model.machines().converges(world),
             ),
         ]
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::serving::fencing::{Fencing, SeedSet};
-use engine::serving::lease::{Heard, Lease};
+use engine::serving::lease::{GrantOutcome, Lease};
 use engine::serving::seed::Seed;
 use engine::serving::{Group, Lineages};
 use stateright::{Checker as _, Model, Property};
@@ -87,10 +87,10 @@ impl World {
             Action::Report => self.fencing.note_stored(LOST, self.on_disk.version.into()),
             Action::Ask(seed) => {
                 let grant = self.seeds[&seed].grant(self.lease.mark());
-                if let Heard::News(news) =
+                if let GrantOutcome::LineagesEnded(newer) =
                     self.lease.granted(seed, (self.now, self.now), &grant, Duration::ZERO)
                 {
-                    self.lease.adopt(&news);
+                    self.lease.adopt(&newer);
                 }
             }
             Action::Restart => {

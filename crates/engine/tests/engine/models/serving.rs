@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
-use engine::serving::lease::{Heard, Lease};
+use engine::serving::lease::{GrantOutcome, Lease};
 use engine::serving::seed::{Grant, Seed};
 use engine::serving::{Group, Lineages};
 use stateright::{Checker as _, Model, Property};
@@ -67,16 +67,17 @@ impl World {
         let mut next = self.clone();
         change(&mut next);
         let clock = next.clock();
-        next.grants.retain(|(asked, _)| *asked + LENGTH > clock);
+        next.grants.retain(|(sent_at, _)| *sent_at + LENGTH > clock);
         next
     }
 
-    fn hear(&mut self, (asked, grant): &(Duration, Grant)) {
+    fn receive_grant(&mut self, (sent_at, grant): &(Duration, Grant)) {
         let clock = self.clock();
         let generous = Grant { length: LENGTH, ..Grant::default() };
         self.lease.granted(GENEROUS, (clock, clock), &generous, MARGIN);
-        if let Heard::News(news) = self.lease.granted(SEED, (*asked, clock), grant, MARGIN) {
-            self.lease.adopt(&news);
+        if let GrantOutcome::LineagesEnded(newer) = self.lease.granted(SEED, (*sent_at, clock), grant, MARGIN)
+        {
+            self.lease.adopt(&newer);
         }
     }
 
@@ -95,7 +96,7 @@ enum Action {
     /// The node requests a lease and the seed node replies. Delaying the request would only shorten the lease.
     Ask,
     /// A grant arrives.
-    Hear(Duration, Grant),
+    ReceiveGrant(Duration, Grant),
     /// Notifies the seed node that the old lineage has ended.
     Raise,
     /// Asks the seed node to confirm that no node serves the old lineage.
@@ -121,7 +122,9 @@ impl Model for Serving {
             actions.extend((world.late < MARGIN).then_some(Action::Tick { stands: true }));
         }
         actions.extend([Action::Ask, Action::Raise, Action::IsOver, Action::RestartNode]);
-        actions.extend(world.grants.iter().map(|(asked, grant)| Action::Hear(*asked, grant.clone())));
+        actions.extend(
+            world.grants.iter().map(|(sent_at, grant)| Action::ReceiveGrant(*sent_at, grant.clone())),
+        );
         // Restarting a seed node that knows no ended lineage changes nothing.
         actions.extend((!world.seed.lineages().is_empty()).then_some(Action::RestartSeed));
     }
@@ -136,7 +139,7 @@ impl Model for Serving {
             Action::Ask => {
                 world.grants.insert((world.clock(), world.seed.grant(world.lease.mark())));
             }
-            Action::Hear(asked, grant) => world.hear(&(asked, grant)),
+            Action::ReceiveGrant(sent_at, grant) => world.receive_grant(&(sent_at, grant)),
             Action::Raise => world.seed.raise(GROUP, NEW, world.now),
             Action::IsOver => world.is_over |= world.seed.is_over(GROUP, NEW, world.now),
             Action::RestartSeed => world.seed = seed(world.seed.lineages().clone(), world.now),

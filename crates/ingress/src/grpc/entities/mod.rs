@@ -56,8 +56,8 @@ pub(super) async fn signal(
 
 fn check_request(id: String) -> Result<String, Status> {
     if id.len() > NAME_BYTES_MAX {
-        let told = format!("a request id must have at most {NAME_BYTES_MAX} bytes");
-        return Err(status::invalid(&codes::METADATA_INVALID, told));
+        let message = format!("a request id must have at most {NAME_BYTES_MAX} bytes");
+        return Err(status::invalid(&codes::METADATA_INVALID, message));
     }
     Ok(id)
 }

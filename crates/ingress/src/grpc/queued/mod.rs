@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
-use node::queued::{QueueRequest, Trouble};
+use node::queued::{QueueError, QueueRequest};
 use runtime::observe::codes;
 use tonic::{Code, Status};
 
@@ -16,7 +16,7 @@ use super::status;
 
 impl Call {
     /// The caller's request to queue this write, if any.
-    pub(super) fn wish(&self) -> Result<Option<QueueRequest>, Status> {
+    pub(super) fn queue_request(&self) -> Result<Option<QueueRequest>, Status> {
         let writes = matches!(
             self.rpc,
             Rpc::StartInstance
@@ -36,8 +36,8 @@ impl Call {
                 Ok(Some(QueueRequest::new(Arc::clone(self.shared.node.queued()), self.fresh_id())))
             }
             Some(_) => {
-                let told = "\"outlast-when-unreachable\" must be `queue` or omitted";
-                Err(status::invalid(&codes::METADATA_INVALID, told))
+                let message = "\"outlast-when-unreachable\" must be `queue` or omitted";
+                Err(status::invalid(&codes::METADATA_INVALID, message))
             }
         }
     }
@@ -45,22 +45,22 @@ impl Call {
 
 /// Serves a call whose write may be queued, and returns the write's number if it was.
 pub(super) async fn answered<T>(
-    wish: QueueRequest,
+    queue_request: QueueRequest,
     answer: impl Future<Output = Result<T, Status>>,
 ) -> Result<(T, Option<u64>), Status> {
-    let (answer, receipt) = wish.around(answer).await.map_err(|trouble| {
-        let (code, kind) = match &trouble {
-            Trouble::Full { .. } => (&codes::QUEUE_FULL, Code::ResourceExhausted),
-            Trouble::File(_) => (&codes::QUEUE_BROKEN, Code::Unavailable),
-            Trouble::Removed => (&codes::PEER_REMOVED, Code::Unavailable),
+    let (answer, receipt) = queue_request.around(answer).await.map_err(|error| {
+        let (code, kind) = match &error {
+            QueueError::Full { .. } => (&codes::QUEUE_FULL, Code::ResourceExhausted),
+            QueueError::File(_) => (&codes::QUEUE_BROKEN, Code::Unavailable),
+            QueueError::Removed => (&codes::PEER_REMOVED, Code::Unavailable),
         };
-        status::coded(code, kind, trouble.to_string())
+        status::coded(code, kind, error.to_string())
     })?;
     Ok((answer?, receipt.map(|receipt| receipt.number)))
 }
 
 /// Adds a queued write's number to the response headers.
-pub(super) fn tell(headers: &mut HeaderMap, number: Option<u64>) {
+pub(super) fn add_headers(headers: &mut HeaderMap, number: Option<u64>) {
     if let Some(number) = number {
         headers.insert("outlast-queued", HeaderValue::from(number));
     }

@@ -95,10 +95,11 @@ async fn undecodable_response_redelivers_the_activity() {
 async fn response_over_the_memory_budget_redelivers_the_activity() {
     let bench = Bench::with(Gateway::alone(""), Options { arriving_bytes_max: 1 << 20, ..OPTIONS }).await;
     let (mut worker, token) = at_activity(&bench).await;
-    let refusal = worker.answer_activity(&token, &"x".repeat(1 << 20)).await.expect_err("there is no room");
+    let refusal =
+        worker.answer_activity(&token, &"x".repeat(1 << 20)).await.expect_err("the budget is exhausted");
     assert_eq!(refusal.code(), Code::Unavailable);
     let (_, token) = worker.activity().await;
-    worker.answer_activity(&token, &"x".repeat(1_000_000)).await.expect("the room is free again");
+    worker.answer_activity(&token, &"x".repeat(1_000_000)).await.expect("the budget is released");
     drop(worker);
     bench.stop().await;
 }

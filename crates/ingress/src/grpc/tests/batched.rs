@@ -10,17 +10,17 @@ use super::*;
 
 /// A scripted worker on the batched stream.
 struct Lister {
-    say: mpsc::Sender<FromWorker>,
-    heard: Streaming<ToWorker>,
+    sender: mpsc::Sender<FromWorker>,
+    inbound: Streaming<ToWorker>,
     items: Vec<proto::WorkItem>,
     refused: Vec<Refusal>,
     settled: u64,
     number: u64,
 }
 
-struct Saying(mpsc::Receiver<FromWorker>);
+struct OutgoingStream(mpsc::Receiver<FromWorker>);
 
-impl Stream for Saying {
+impl Stream for OutgoingStream {
     type Item = FromWorker;
 
     fn poll_next(
@@ -33,18 +33,18 @@ impl Stream for Saying {
 
 impl Lister {
     async fn connect(bench: &Bench) -> Self {
-        let (say, said) = mpsc::channel(8);
+        let (sender, receiver) = mpsc::channel(8);
         let capabilities = vec![proto::WorkerCapability::HistoryStreaming as i32];
         let opening = proto::GetWorkItemsRequest { capabilities, ..everything() };
         let opening = FromWorker { opening: Some(opening), keeps: true, ..Default::default() };
-        say.send(opening).await.expect("there is room");
-        let heard = WorkerStreamClient::new(bench.channel.clone()).work(Saying(said)).await;
-        let heard = heard.expect("a stream").into_inner();
-        Self { say, heard, items: Vec::new(), refused: Vec::new(), settled: 0, number: 0 }
+        sender.send(opening).await.expect("there is room");
+        let responses = WorkerStreamClient::new(bench.channel.clone()).work(OutgoingStream(receiver)).await;
+        let responses = responses.expect("a stream").into_inner();
+        Self { sender, inbound: responses, items: Vec::new(), refused: Vec::new(), settled: 0, number: 0 }
     }
 
-    async fn hear(&mut self) -> Result<(), Status> {
-        let message = self.heard.message().await?.expect("it has not ended");
+    async fn receive_messages(&mut self) -> Result<(), Status> {
+        let message = self.inbound.message().await?.expect("it has not ended");
         self.items.extend(message.items);
         self.refused.extend(message.refused);
         self.settled = self.settled.max(message.settled);
@@ -53,28 +53,28 @@ impl Lister {
 
     async fn next(&mut self) -> (Work, String) {
         while self.items.is_empty() {
-            self.hear().await.expect("the stream lives");
+            self.receive_messages().await.expect("the stream is open");
         }
         let item = self.items.remove(0);
         (item.request.expect("a known kind"), item.completion_token)
     }
 
-    async fn say(&mut self, message: FromWorker) {
+    async fn send_message(&mut self, message: FromWorker) {
         self.number += 1;
-        self.say.send(FromWorker { number: self.number, ..message }).await.expect("it is read");
+        self.sender.send(FromWorker { number: self.number, ..message }).await.expect("it is read");
     }
 
     async fn all_settled(&mut self) {
         while self.settled < self.number {
-            self.hear().await.expect("the stream lives");
+            self.receive_messages().await.expect("the stream is open");
         }
     }
 }
 
-fn turn(token: &str, asked: Vec<Asked>) -> FromWorker {
-    let action = |(id, asked)| proto::OrchestratorAction { id, orchestrator_action_type: Some(asked) };
+fn turn(token: &str, kinds: Vec<Asked>) -> FromWorker {
+    let action = |(id, kinds)| proto::OrchestratorAction { id, orchestrator_action_type: Some(kinds) };
     let response = proto::OrchestratorResponse {
-        actions: (1..).zip(asked).map(action).collect(),
+        actions: (1..).zip(kinds).map(action).collect(),
         completion_token: token.into(),
         ..Default::default()
     };
@@ -91,20 +91,20 @@ async fn batched_responses_complete_an_orchestration() {
     let mut worker = Lister::connect(&bench).await;
     bench.start("a", "hello").await;
     let (_, first) = worker.next().await;
-    worker.say(turn(&first, vec![task("x"), task("y")])).await;
+    worker.send_message(turn(&first, vec![task("x"), task("y")])).await;
     let (_, x) = worker.next().await;
     let (_, y) = worker.next().await;
-    worker.say(FromWorker { activities: vec![result(&x), result(&y)], ..Default::default() }).await;
+    worker.send_message(FromWorker { activities: vec![result(&x), result(&y)], ..Default::default() }).await;
     let mut last = worker.next().await;
     worker.all_settled().await;
     if let Work::OrchestratorRequest(request) = &last.0
         && request.new_events.len() == 2
     {
         // The results arrived separately, so each gets its own turn.
-        worker.say(turn(&last.1, Vec::new())).await;
+        worker.send_message(turn(&last.1, Vec::new())).await;
         last = worker.next().await;
     }
-    worker.say(turn(&last.1, vec![done("2")])).await;
+    worker.send_message(turn(&last.1, vec![done("2")])).await;
     assert_eq!(bench.wait("a").await.orchestration_status, Shown::Completed as i32);
     worker.all_settled().await;
     assert_eq!(worker.refused, [], "all of them counted");
@@ -120,7 +120,7 @@ async fn rejected_response_is_reported_and_the_rest_of_its_batch_applies() {
     let (_, token) = worker.next().await;
     let mut list = turn(&token, vec![done("1")]);
     list.activities.push(result("nonsense"));
-    worker.say(list).await;
+    worker.send_message(list).await;
     worker.all_settled().await;
     let refused: Vec<_> =
         worker.refused.iter().map(|refusal| (refusal.completion_token.as_str(), refusal.code)).collect();
@@ -137,7 +137,7 @@ async fn a_message_may_mix_small_large_and_stale_turns() {
     bench.start("purged", "hello").await;
     let (_, stale) = worker.next().await;
     let mut message = turn(&stale, vec![done("0")]);
-    worker.say(message.clone()).await;
+    worker.send_message(message.clone()).await;
     worker.all_settled().await;
     let request = Some(proto::purge_instances_request::Request::InstanceId("purged".into()));
     let purge = proto::PurgeInstancesRequest { request, ..Default::default() };
@@ -151,7 +151,7 @@ async fn a_message_may_mix_small_large_and_stale_turns() {
         message.turns.extend(turn(&worker.next().await.1, vec![done(output)]).turns);
     }
     message.turns.rotate_right(4);
-    worker.say(message).await;
+    worker.send_message(message).await;
     worker.all_settled().await;
 
     let refused: Vec<_> = worker.refused.iter().map(|it| (&it.completion_token, it.code)).collect();
@@ -173,19 +173,19 @@ async fn lost_stream_redelivers_its_turn_and_invalid_stream_gets_an_error() {
     let mut other = Lister::connect(&bench).await;
     let (_, token) = other.next().await;
     assert_ne!(late, token);
-    other.say(FromWorker { returned: vec![token.clone()], ..Default::default() }).await;
+    other.send_message(FromWorker { returned: vec![token.clone()], ..Default::default() }).await;
     let (_, again) = other.next().await;
-    assert_ne!(token, again, "it was given back and comes again");
-    other.say(turn(&again, vec![done("1")])).await;
+    assert_ne!(token, again, "it was abandoned and is redelivered");
+    other.send_message(turn(&again, vec![done("1")])).await;
     other.all_settled().await;
     other.number = 0;
-    other.say(turn(&again, vec![done("1")])).await;
-    let told = loop {
-        if let Err(told) = other.hear().await {
-            break told;
+    other.send_message(turn(&again, vec![done("1")])).await;
+    let status = loop {
+        if let Err(status) = other.receive_messages().await {
+            break status;
         }
     };
-    assert_eq!(told.code(), Code::InvalidArgument, "{told}");
+    assert_eq!(status.code(), Code::InvalidArgument, "{status}");
     drop(other);
     bench.stop().await;
 }
@@ -197,15 +197,15 @@ async fn draining_worker_keeps_its_items_and_the_next_worker_gets_the_rest() {
     bench.start("a", "hello").await;
     let (_, has) = leaving.next().await;
     // A settled response shows that the earlier messages were received.
-    leaving.say(FromWorker { ends: true, ..turn("nonsense", Vec::new()) }).await;
+    leaving.send_message(FromWorker { ends: true, ..turn("nonsense", Vec::new()) }).await;
     leaving.all_settled().await;
     bench.start("b", "hello").await;
     let mut other = Lister::connect(&bench).await;
     let (item, token) = other.next().await;
     let Work::OrchestratorRequest(request) = item else { panic!("not a turn") };
     assert_eq!(request.instance_id, "b");
-    other.say(turn(&token, vec![done("1")])).await;
-    leaving.say(turn(&has, vec![done("1")])).await;
+    other.send_message(turn(&token, vec![done("1")])).await;
+    leaving.send_message(turn(&has, vec![done("1")])).await;
     for id in ["a", "b"] {
         assert_eq!(bench.wait(id).await.orchestration_status, Shown::Completed as i32);
     }
@@ -227,32 +227,32 @@ async fn sticky_worker_gets_only_new_events_unless_it_requests_the_history() {
     let mut worker = Lister::connect(&bench).await;
     bench.start("a", "hello").await;
     let (_, _, token) = next_turn(&mut worker).await;
-    worker.say(turn(&token, vec![task("x")])).await;
+    worker.send_message(turn(&token, vec![task("x")])).await;
     let (_, activity) = worker.next().await;
     let large = proto::ActivityResponse {
         result: Some(format!("\"{}\"", "x".repeat(20 << 10))),
         ..result(&activity)
     };
-    worker.say(FromWorker { activities: vec![large], ..Default::default() }).await;
+    worker.send_message(FromWorker { activities: vec![large], ..Default::default() }).await;
     let (second, _, token) = next_turn(&mut worker).await;
     assert_eq!(Keep::of(&second), None, "the large result is new");
-    worker.say(turn(&token, vec![task("y")])).await;
+    worker.send_message(turn(&token, vec![task("y")])).await;
     let (_, activity) = worker.next().await;
-    worker.say(FromWorker { activities: vec![result(&activity)], ..Default::default() }).await;
+    worker.send_message(FromWorker { activities: vec![result(&activity)], ..Default::default() }).await;
     let (third, began, token) = next_turn(&mut worker).await;
     assert_eq!(Keep::of(&third), Some(Keep::FromNow));
-    worker.say(turn(&token, vec![task("z")])).await;
+    worker.send_message(turn(&token, vec![task("z")])).await;
     let (_, activity) = worker.next().await;
-    worker.say(FromWorker { activities: vec![result(&activity)], ..Default::default() }).await;
+    worker.send_message(FromWorker { activities: vec![result(&activity)], ..Default::default() }).await;
     let (fourth, _, token) = next_turn(&mut worker).await;
     assert_eq!((Keep::of(&fourth), fourth.past_events.len()), (Some(Keep::Since(began)), 0));
     let lost =
         proto::OrchestratorResponse { requires_history: true, completion_token: token, ..Default::default() };
-    worker.say(FromWorker { turns: vec![lost], ..Default::default() }).await;
+    worker.send_message(FromWorker { turns: vec![lost], ..Default::default() }).await;
     let (again, _, token) = next_turn(&mut worker).await;
     assert_eq!(again.new_events.len(), fourth.new_events.len());
     assert!(again.past_events.len() > third.past_events.len(), "all of it");
-    worker.say(turn(&token, vec![done("1")])).await;
+    worker.send_message(turn(&token, vec![done("1")])).await;
     assert_eq!(bench.wait("a").await.orchestration_status, Shown::Completed as i32);
     drop(worker);
     bench.stop().await;
@@ -265,19 +265,22 @@ async fn message_over_the_memory_budget_closes_the_stream_and_redelivers_its_wor
     let answer = async |worker: &mut Lister, bytes| {
         let answer =
             proto::ActivityResponse { result: Some("x".repeat(bytes)), ..result(&worker.next().await.1) };
-        worker.say(FromWorker { activities: vec![answer], ..Default::default() }).await;
+        worker.send_message(FromWorker { activities: vec![answer], ..Default::default() }).await;
     };
     let mut first = Lister::connect(&bench).await;
     bench.start("a", "hello").await;
     let (_, token) = first.next().await;
-    first.say(turn(&token, vec![task("x")])).await;
+    first.send_message(turn(&token, vec![task("x")])).await;
     first.all_settled().await;
     answer(&mut first, 3 << 20).await;
-    assert_eq!(first.hear().await.expect_err("there is no room").code(), Code::Unavailable);
+    assert_eq!(
+        first.receive_messages().await.expect_err("the budget is exhausted").code(),
+        Code::Unavailable
+    );
     let mut second = Lister::connect(&bench).await;
     answer(&mut second, 1_000_000).await;
     second.all_settled().await;
-    assert_eq!(second.refused, [], "the room is free again");
+    assert_eq!(second.refused, [], "the budget is released");
     drop((first, second));
     bench.stop().await;
 }
@@ -296,7 +299,7 @@ async fn responses_are_applied_while_the_worker_is_not_reading() {
         bench.client.clone().start_instance(start).await.expect("it starts");
     }
     let output = "y".repeat(1 << 20);
-    worker.say(turn(&token, vec![done(&output)])).await;
+    worker.send_message(turn(&token, vec![done(&output)])).await;
     assert_eq!(bench.wait("a").await.output, Some(output));
     worker.all_settled().await;
     assert_eq!(worker.refused, []);
@@ -313,28 +316,35 @@ async fn stream_stalled_mid_message_is_closed_and_its_work_redelivered() {
     let options = Options { message_wait: Duration::from_secs(2), ..OPTIONS };
     let bench = Bench::with(peers::gateway::Gateway::alone(""), options).await;
     let opening = unary::framed(&FromWorker { opening: Some(everything()), ..Default::default() });
-    let (say, mut said) = mpsc::channel(2);
-    say.send(opening.clone()).await.expect("there is room");
-    let said = futures_util::stream::poll_fn(move |context| said.poll_recv(context));
-    let body = StreamBody::new(said.map(|bytes| Ok::<_, Status>(hyper::body::Frame::data(bytes))));
+    let (sender, mut receiver) = mpsc::channel(2);
+    sender.send(opening.clone()).await.expect("there is room");
+    let receiver = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
+    let body = StreamBody::new(receiver.map(|bytes| Ok::<_, Status>(hyper::body::Frame::data(bytes))));
     let request = http::Request::post(workers::batched::PATH).header("content-type", "application/grpc");
     let request = request.body(tonic::body::Body::new(body)).expect("a request");
     let mut channel = bench.channel.clone();
     std::future::poll_fn(|context| channel.poll_ready(context)).await.expect("it is connected");
-    let mut heard = channel.call(request).await.expect("a stream").into_body();
+    let mut responses = channel.call(request).await.expect("a stream").into_body();
     bench.start("order-17", "n").await;
     let is_the_turn = |data: &bytes::Bytes| String::from_utf8_lossy(data).contains("order-17");
-    while !heard.frame().await.expect("it goes on").expect("it lives").data_ref().is_some_and(is_the_turn) {}
+    while !responses
+        .frame()
+        .await
+        .expect("it continues")
+        .expect("it is alive")
+        .data_ref()
+        .is_some_and(is_the_turn)
+    {}
 
     // Idle for longer than the first stream, but between messages.
     let mut other = Lister::connect(&bench).await;
-    say.send(opening.slice(..opening.len() - 1)).await.expect("it is read");
-    let rest = heard.collect().await.expect("it ends in order");
-    let ended = rest.trailers().and_then(Status::from_header_map).expect("it says why");
+    sender.send(opening.slice(..opening.len() - 1)).await.expect("it is read");
+    let rest = responses.collect().await.expect("it ends cleanly");
+    let ended = rest.trailers().and_then(Status::from_header_map).expect("it gives a reason");
     assert_eq!((ended.code(), limits::code_of(&ended)), (Code::DeadlineExceeded, "OL-2034"));
     assert!(
         matches!(other.next().await.0, Work::OrchestratorRequest(turn) if turn.instance_id == "order-17")
     );
-    drop((say, other));
+    drop((sender, other));
     bench.stop().await;
 }

@@ -8,9 +8,9 @@ use super::*;
 /// One chunk of a turn's response, as Java and .NET send it.
 #[expect(deprecated, reason = "the fields are marked so, and in use")]
 fn part(token: &str, index: i32, is_partial: bool) -> proto::OrchestratorResponse {
-    let asked = task(&format!("part {index}"));
+    let kind = task(&format!("part {index}"));
     proto::OrchestratorResponse {
-        actions: vec![proto::OrchestratorAction { id: index, orchestrator_action_type: Some(asked) }],
+        actions: vec![proto::OrchestratorAction { id: index, orchestrator_action_type: Some(kind) }],
         completion_token: token.into(),
         is_partial,
         chunk_index: Some(index),
@@ -86,7 +86,7 @@ async fn capable_worker_streams_a_long_history() {
     };
     let mut chunks = worker.client.stream_instance_history(request).await.expect("a stream").into_inner();
     let mut events = Vec::new();
-    while let Some(chunk) = chunks.message().await.expect("the stream lives") {
+    while let Some(chunk) = chunks.message().await.expect("the stream is open") {
         events.extend(chunk.events);
     }
     let completed = |event: &&proto::HistoryEvent| {
@@ -147,8 +147,8 @@ async fn rejected_version_is_reported_and_redelivered_with_backoff() {
         old.client.abandon_task_orchestrator_work_item(back).await.expect("taken back");
     }
     let hub = bench.node.hub("default").await.expect("the hub");
-    let given_back = hub.dispatch().given_back(3);
-    assert_eq!((given_back.len(), given_back[0].most), (1, 3));
+    let abandoned = hub.dispatch().abandoned_items(3);
+    assert_eq!((abandoned.len(), abandoned[0].most), (1, 3));
     drop(old);
     let mut new = bench.worker(everything()).await;
     let (_, token) = new.turn().await;
@@ -225,14 +225,14 @@ async fn trace_contexts_and_spans_round_trip() {
         span_id: Some("span".into()),
         span_start_time: Some(prost_types::Timestamp { seconds: 5, nanos: 6 }),
     };
-    let asked = Asked::ScheduleTask(proto::ScheduleTaskAction {
+    let kind = Asked::ScheduleTask(proto::ScheduleTaskAction {
         name: "one".into(),
         parent_trace_context: Some(trace(2)),
         tags: [("k".to_owned(), "v".to_owned())].into(),
         ..Default::default()
     });
     let answer = proto::OrchestratorResponse {
-        actions: vec![proto::OrchestratorAction { id: 0, orchestrator_action_type: Some(asked) }],
+        actions: vec![proto::OrchestratorAction { id: 0, orchestrator_action_type: Some(kind) }],
         completion_token: token,
         orchestration_trace_context: Some(span.clone()),
         ..Default::default()
@@ -395,11 +395,11 @@ async fn java_worker_identifies_a_delivery_by_the_echoed_instance_id() {
     let mut java = in_java(&bench).await;
     bench.start("a", "hello").await;
     let (turn, _) = java.turn().await;
-    let action = |asked| proto::OrchestratorAction { id: 0, orchestrator_action_type: Some(asked) };
-    let response = |instance_id: &str, asked| {
+    let action = |kind| proto::OrchestratorAction { id: 0, orchestrator_action_type: Some(kind) };
+    let response = |instance_id: &str, kind| {
         by_java(proto::OrchestratorResponse {
             instance_id: instance_id.into(),
-            actions: vec![action(asked)],
+            actions: vec![action(kind)],
             custom_status: Some(String::new()),
             ..Default::default()
         })

@@ -40,7 +40,7 @@ impl Two {
         Self { leader, gateway, cable }
     }
 
-    fn mend(&self) {
+    fn heal_links(&self) {
         self.cable.connect(LEADER, GATEWAY);
     }
 
@@ -50,10 +50,10 @@ impl Two {
 
     /// Waits for an item that is redelivered after a backoff.
     async fn again<T>(&self, item: impl Future<Output = T>) -> T {
-        let (node, mut often) = (&self.leader.node, tokio::time::interval(Duration::from_millis(20)));
+        let (node, mut ticker) = (&self.leader.node, tokio::time::interval(Duration::from_millis(20)));
         let ticks = async {
             for _ in 0..3_000 {
-                often.tick().await;
+                ticker.tick().await;
                 node.open_hub_list()
                     .iter()
                     .for_each(|hub| hub.dispatch().tick(node.platform().clock.monotonic()));
@@ -75,7 +75,7 @@ impl Two {
 
 /// Waits for completion. Frames are ordered, so earlier ones have arrived by then.
 async fn ends(bench: &Bench, id: &str) -> proto::OrchestrationState {
-    tokio::time::timeout(Duration::from_secs(60), bench.wait(id)).await.expect("somebody is told")
+    tokio::time::timeout(Duration::from_secs(60), bench.wait(id)).await.expect("a waiter is notified")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -134,8 +134,8 @@ async fn wait_through_a_gateway_returns_on_completion() {
     let mut worker = two.leader.worker(everything()).await;
     let (_, token) = worker.turn().await;
     worker.answer(&token, vec![done("1")]).await.expect("accepted");
-    let told = tokio::time::timeout(Duration::from_secs(60), waiting).await.expect("it is told");
-    let state = told.expect("no panic").expect("an answer").into_inner().orchestration_state;
+    let outcome = tokio::time::timeout(Duration::from_secs(60), waiting).await.expect("it is notified");
+    let state = outcome.expect("no panic").expect("an answer").into_inner().orchestration_state;
     assert_eq!(state.and_then(|state| state.output).as_deref(), Some("1"));
     while hub.watchers().count() > 0 {
         tokio::task::yield_now().await;
@@ -152,9 +152,9 @@ async fn gateway_worker_items_are_redelivered_when_the_session_ends() {
     worker.answer(&token, vec![task("greet")]).await.expect("accepted");
     let (_, first) = worker.activity().await;
     two.cut();
-    two.mend();
+    two.heal_links();
     let (_, second) = worker.activity().await;
-    assert_ne!(first, second, "the same worker, whose stream has lived on, is handed it again");
+    assert_ne!(first, second, "it is redelivered on the same worker's open stream");
     worker.answer_activity(&first, "\"first\"").await.expect("the first answer that comes counts");
     let late = worker.answer_activity(&second, "\"second\"").await;
     let (turn, token) = worker.turn().await;
@@ -178,7 +178,7 @@ async fn item_abandoned_while_the_leader_is_unreachable_is_redelivered_on_reconn
         tokio::task::yield_now().await;
     }
     hub.abandoned(&token);
-    two.mend();
+    two.heal_links();
     let (_, token) = two.again(worker.turn()).await;
     worker.answer(&token, vec![done("1")]).await.expect("accepted");
     drop((hub, route));
@@ -199,11 +199,11 @@ async fn response_whose_large_payload_is_lost_causes_redelivery() {
         (token.token_epoch(), token.execution.clone(), Some("x".repeat(100_000)));
     let outcome = CompleteActivity { activity, epoch, execution, result, ..CompleteActivity::default() };
     let mut command = Command::CompleteActivity(outcome);
-    assert_eq!(payloads::take_out(&mut command, payloads::Apart::default()).len(), 1);
+    assert_eq!(payloads::take_out(&mut command, payloads::PayloadThresholds::default()).len(), 1);
     let answered = Some(Answered { dispatch: hub.dispatch(), token: &token });
     let route = hub.route(token.partition).expect("a partition");
-    let told = route.ask(hub.admission(), messages::Request::Partition(command), answered).await;
-    assert!(matches!(told, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing)))), "{told:?}");
+    let reply = route.ask(hub.admission(), messages::Request::Partition(command), answered).await;
+    assert!(matches!(reply, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing)))), "{reply:?}");
     let (_, token) = two.again(worker.activity()).await;
     worker.answer_activity(&token, "1").await.expect("accepted");
     drop((hub, route));
@@ -247,7 +247,7 @@ async fn calls_are_retried_after_session_loss_and_applied_once() {
     two.cable.swallowed(3).await;
     two.cut();
     two.cable.swallow_outcomes(false);
-    two.mend();
+    two.heal_links();
     starting.await.expect("no panic").expect("it has started");
     raising.await.expect("no panic").expect("it is raised");
     answering.await.expect("no panic").expect("its repeat is accepted");
@@ -311,7 +311,7 @@ async fn queued_events_arrive_once_and_in_order_even_if_one_was_already_applied(
     let number = purged.metadata().get("outlast-queued").expect("no leader is reached");
     assert_eq!(number, "3", "it does nothing to what has not ended");
     two.cable.swallow_outcomes(false);
-    two.mend();
+    two.heal_links();
     let node = Arc::clone(&two.gateway.node);
     queued::spawn(&node, node.tasks());
     let is_done = |write: &(u64, queued::Write, WriteStatus)| write.2 == WriteStatus::Ended(Ended::Done);
@@ -348,9 +348,9 @@ async fn call_without_deduplication_has_an_unknown_outcome_after_session_loss() 
     };
     tokio::time::timeout(Duration::from_secs(60), deleted).await.expect("it is deleted");
     two.cut();
-    let unknown = deleting.await.expect("no panic").expect_err("nobody knows");
+    let unknown = deleting.await.expect("no panic").expect_err("the outcome is unknown");
     assert!(matches!(unknown, HubError::Unavailable(Unavailable::Unknown)), "{unknown}");
     two.cable.swallow_outcomes(false);
-    two.mend();
+    two.heal_links();
     two.stop().await;
 }

@@ -13,19 +13,19 @@ async fn unaware(bench: &Bench) -> Worker {
 }
 
 /// That SDK's response to a turn: it echoes a termination's text and has no token field.
-fn answer(turn: &proto::OrchestratorRequest, mut asked: Vec<Asked>) -> proto::OrchestratorResponse {
+fn answer(turn: &proto::OrchestratorRequest, mut kinds: Vec<Asked>) -> proto::OrchestratorResponse {
     use proto::history_event::EventType;
     for event in turn.past_events.iter().chain(&turn.new_events) {
         if let Some(EventType::ExecutionTerminated(terminated)) = &event.event_type {
-            asked.push(Asked::CompleteOrchestration(proto::CompleteOrchestrationAction {
+            kinds.push(Asked::CompleteOrchestration(proto::CompleteOrchestrationAction {
                 orchestration_status: Shown::Terminated as i32,
                 result: terminated.input.clone(),
                 ..Default::default()
             }));
         }
     }
-    let action = |(id, asked)| proto::OrchestratorAction { id, orchestrator_action_type: Some(asked) };
-    let mut actions: Vec<_> = (0..).zip(asked).map(action).collect();
+    let action = |(id, kinds)| proto::OrchestratorAction { id, orchestrator_action_type: Some(kinds) };
+    let mut actions: Vec<_> = (0..).zip(kinds).map(action).collect();
     // That SDK's actions come in any order.
     actions.reverse();
     proto::OrchestratorResponse { instance_id: turn.instance_id.clone(), actions, ..Default::default() }

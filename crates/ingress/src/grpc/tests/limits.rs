@@ -57,8 +57,8 @@ async fn empty_and_absent_values_stay_distinct() {
             proto::CreateInstanceRequest { input: text.clone(), version: text.clone(), ..start(id) };
         client.start_instance(request).await.expect("it starts");
         let (_, token) = worker.turn().await;
-        let asked = proto::ScheduleTaskAction { name: "t".into(), input: text.clone(), ..Default::default() };
-        worker.answer(&token, vec![Asked::ScheduleTask(asked)]).await.expect("accepted");
+        let kind = proto::ScheduleTaskAction { name: "t".into(), input: text.clone(), ..Default::default() };
+        worker.answer(&token, vec![Asked::ScheduleTask(kind)]).await.expect("accepted");
         let (activity, token) = worker.activity().await;
         assert_eq!(activity.input, text);
         let result =
@@ -106,9 +106,9 @@ async fn failure_keeps_its_causes_and_properties() {
         is_non_retriable: depth == 1,
         properties: [("list".to_owned(), value(prost_types::value::Kind::ListValue(list.clone())))].into(),
     };
-    let told = (0..20).fold(None, |inner, depth| Some(failure(depth, inner)));
+    let nested = (0..20).fold(None, |inner, depth| Some(failure(depth, inner)));
     let answer = proto::ActivityResponse {
-        failure_details: told.clone(),
+        failure_details: nested.clone(),
         completion_token: token,
         ..Default::default()
     };
@@ -118,14 +118,14 @@ async fn failure_keeps_its_causes_and_properties() {
         Some(proto::history_event::EventType::TaskFailed(failed)) => failed.failure_details.clone(),
         _ => None,
     });
-    assert_eq!(failed, told);
+    assert_eq!(failed, nested);
     let end = proto::CompleteOrchestrationAction {
         orchestration_status: Shown::Failed as i32,
-        failure_details: told.clone(),
+        failure_details: nested.clone(),
         ..Default::default()
     };
     worker.answer(&token, vec![Asked::CompleteOrchestration(end)]).await.expect("accepted");
-    assert_eq!(bench.wait("a").await.failure_details, told);
+    assert_eq!(bench.wait("a").await.failure_details, nested);
     bench.stop().await;
 }
 
@@ -143,13 +143,13 @@ async fn ids_of_actions_may_be_anything_and_may_repeat() {
         ..Default::default()
     };
     worker.client.complete_orchestrator_task(answer).await.expect("accepted");
-    let (mut seen, mut told) = (Vec::new(), 0);
+    let (mut seen, mut delivered) = (Vec::new(), 0);
     for _ in ids {
         let (activity, token) = loop {
             match worker.next().await {
                 (Work::ActivityRequest(activity), token) => break (activity, token),
                 (Work::OrchestratorRequest(turn), token) => {
-                    told += turn.new_events.len() - 1;
+                    delivered += turn.new_events.len() - 1;
                     worker.answer(&token, vec![]).await.expect("accepted");
                 }
                 (other, _) => panic!("not asked for: {other:?}"),
@@ -160,11 +160,11 @@ async fn ids_of_actions_may_be_anything_and_may_repeat() {
     }
     seen.sort_unstable();
     assert_eq!(seen, ids);
-    while told < ids.len() {
+    while delivered < ids.len() {
         let (turn, token) = worker.turn().await;
-        told += turn.new_events.len() - 1;
-        let asked = if told == ids.len() { vec![done("1")] } else { vec![] };
-        worker.answer(&token, asked).await.expect("accepted");
+        delivered += turn.new_events.len() - 1;
+        let kinds = if delivered == ids.len() { vec![done("1")] } else { vec![] };
+        worker.answer(&token, kinds).await.expect("accepted");
     }
     assert_eq!(bench.wait("a").await.output.as_deref(), Some("1"));
     bench.stop().await;
@@ -205,7 +205,7 @@ async fn idempotency_key_is_scoped_to_method_and_instance() {
     client.suspend_instance(keyed(suspend)).await.expect("it is held");
     assert_eq!(shown().await, proto::OrchestrationStatus::Suspended);
     let resume = proto::ResumeRequest { instance_id: "a".into(), reason: None };
-    client.resume_instance(keyed(resume)).await.expect("it goes on");
+    client.resume_instance(keyed(resume)).await.expect("it continues");
     assert_eq!(shown().await, proto::OrchestrationStatus::Pending);
     bench.stop().await;
 }

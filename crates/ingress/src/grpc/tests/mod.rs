@@ -164,7 +164,7 @@ struct Worker {
 
 impl Worker {
     async fn next(&mut self) -> (Work, String) {
-        let item = self.items.message().await.expect("the stream lives").expect("it has not ended");
+        let item = self.items.message().await.expect("the stream is open").expect("it has not ended");
         (item.request.expect("a known kind"), item.completion_token)
     }
 
@@ -182,10 +182,10 @@ impl Worker {
         }
     }
 
-    async fn answer(&mut self, token: &str, asked: Vec<Asked>) -> Result<(), Status> {
-        let action = |(id, asked)| proto::OrchestratorAction { id, orchestrator_action_type: Some(asked) };
+    async fn answer(&mut self, token: &str, kinds: Vec<Asked>) -> Result<(), Status> {
+        let action = |(id, kinds)| proto::OrchestratorAction { id, orchestrator_action_type: Some(kinds) };
         let response = proto::OrchestratorResponse {
-            actions: (1..).zip(asked).map(action).collect(),
+            actions: (1..).zip(kinds).map(action).collect(),
             completion_token: token.into(),
             ..Default::default()
         };
@@ -285,10 +285,10 @@ async fn chunked_response_is_applied_with_its_last_chunk() {
     let mut worker = bench.worker(everything()).await;
     bench.start("a", "hello").await;
     let (_, token) = worker.turn().await;
-    for (index, is_partial, asked) in
+    for (index, is_partial, kind) in
         [(0, true, task("one")), (1, true, task("two")), (2, false, task("three"))]
     {
-        let action = proto::OrchestratorAction { id: index + 1, orchestrator_action_type: Some(asked) };
+        let action = proto::OrchestratorAction { id: index + 1, orchestrator_action_type: Some(kind) };
         #[expect(deprecated, reason = "the fields are marked so, and in use")]
         let part = proto::OrchestratorResponse {
             actions: vec![action],
@@ -499,10 +499,10 @@ async fn only_the_last_page_of_finished_instances_can_be_empty() {
 async fn forced_termination_needs_no_worker_and_lists_its_failures() {
     let bench = Bench::new().await;
     let mut worker = bench.worker(everything()).await;
-    for (id, asked) in [("done", done("1")), ("busy", task("slow"))] {
+    for (id, kind) in [("done", done("1")), ("busy", task("slow"))] {
         bench.start(id, "n").await;
         let (_, token) = worker.turn().await;
-        worker.answer(&token, vec![asked]).await.expect("accepted");
+        worker.answer(&token, vec![kind]).await.expect("accepted");
     }
     let mut client = bench.client.clone();
     let mut end = async |ids: &[&str]| {

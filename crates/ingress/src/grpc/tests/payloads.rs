@@ -35,37 +35,37 @@ async fn large_values_reach_workers_and_clients_whole() {
     let mut worker = bench.worker(everything()).await;
     let mut client = bench.client.clone();
     let input = large("i", 1_200_000).expect("a text");
-    let asked = large("a", PAYLOAD_BYTES_MIN + 1).expect("a text");
+    let input_text = large("a", PAYLOAD_BYTES_MIN + 1).expect("a text");
     let (result, event) = ("r".repeat(700_000), "e".repeat(600_000));
     client.start_instance(start("a", Some(input.clone()))).await.expect("it starts");
     let (turn, token) = worker.turn().await;
     assert_eq!(texts(&turn.new_events), [input.as_str()]);
     let schedule =
-        proto::ScheduleTaskAction { name: "t".into(), input: Some(asked.clone()), ..Default::default() };
+        proto::ScheduleTaskAction { name: "t".into(), input: Some(input_text.clone()), ..Default::default() };
     worker.answer(&token, vec![Asked::ScheduleTask(schedule)]).await.expect("accepted");
     let (activity, token) = worker.activity().await;
-    assert_eq!(activity.input.as_deref(), Some(asked.as_str()));
+    assert_eq!(activity.input.as_deref(), Some(input_text.as_str()));
     worker.answer_activity(&token, &result).await.expect("accepted");
     let (turn, token) = worker.turn().await;
-    assert_eq!(texts(&turn.past_events), [input.as_str(), asked.as_str()]);
+    assert_eq!(texts(&turn.past_events), [input.as_str(), input_text.as_str()]);
     assert_eq!(texts(&turn.new_events), [result.as_str()]);
     worker.answer(&token, Vec::new()).await.expect("accepted");
     let raise =
         proto::RaiseEventRequest { instance_id: "a".into(), name: "go".into(), input: Some(event.clone()) };
     client.raise_event(raise).await.expect("it is kept");
     let (turn, token) = worker.turn().await;
-    assert_eq!(texts(&turn.past_events), [input.as_str(), asked.as_str(), result.as_str()]);
+    assert_eq!(texts(&turn.past_events), [input.as_str(), input_text.as_str(), result.as_str()]);
     assert_eq!(texts(&turn.new_events), [event.as_str()]);
     worker.answer(&token, vec![done(&result)]).await.expect("accepted");
     let state = bench.wait("a").await;
     assert_eq!((state.input.as_deref(), state.output.as_deref()), (Some(&*input), Some(&*result)));
     let request = proto::StreamInstanceHistoryRequest { instance_id: "a".into(), ..Default::default() };
     let mut chunks = client.stream_instance_history(request).await.expect("a stream").into_inner();
-    let mut told = Vec::new();
-    while let Some(chunk) = chunks.message().await.expect("the stream lives") {
-        told.extend(texts(&chunk.events));
+    let mut delivered = Vec::new();
+    while let Some(chunk) = chunks.message().await.expect("the stream is open") {
+        delivered.extend(texts(&chunk.events));
     }
-    assert_eq!(told, [input, asked, result, event]);
+    assert_eq!(delivered, [input, input_text, result, event]);
     bench.stop().await;
 }
 

@@ -49,7 +49,7 @@ async fn rejected_recreation_leaves_the_hub_unchanged() {
     bench.start("a", "n").await;
     set_cluster_settings(Lock::Open).await;
     assert_eq!(wipe().await, Err(Code::FailedPrecondition));
-    assert!(bench.get("a").await.is_some(), "it works while a second person is asked");
+    assert!(bench.get("a").await.is_some(), "it works while approval is pending");
     let approve = audited("bob", Command::Approve(Approve { number: 1 }));
     assert_eq!(node.catalog().propose(approve).await.expect("an answer"), Reply::Noted);
     assert_eq!(wipe().await, Ok(()));
@@ -69,22 +69,22 @@ async fn health_reports_shutdown_and_reflection_lists_the_service() {
     use tonic_reflection::pb::v1 as reflection;
 
     let bench = Bench::new().await;
-    let mut asking = reflection::server_reflection_client::ServerReflectionClient::new(bench.channel.clone());
+    let mut client = reflection::server_reflection_client::ServerReflectionClient::new(bench.channel.clone());
     let list = reflection::server_reflection_request::MessageRequest::ListServices(String::new());
     let list = reflection::ServerReflectionRequest { host: String::new(), message_request: Some(list) };
     let mut answers =
-        asking.server_reflection_info(tokio_stream::iter([list])).await.expect("a stream").into_inner();
+        client.server_reflection_info(tokio_stream::iter([list])).await.expect("a stream").into_inner();
     let named = format!("{:?}", answers.message().await.expect("an answer"));
     assert!(named.contains("TaskHubSidecarService"), "{named}");
 
     let mut balancer = health::health_client::HealthClient::new(bench.channel.clone());
     let service = health::HealthCheckRequest { service: "TaskHubSidecarService".into() };
-    let mut told = balancer.watch(service).await.expect("a stream").into_inner();
-    let mut next = async || told.message().await.expect("it lives").expect("it has not ended").status();
+    let mut updates = balancer.watch(service).await.expect("a stream").into_inner();
+    let mut next = async || updates.message().await.expect("it is alive").expect("it has not ended").status();
     assert_eq!(next().await, health::health_check_response::ServingStatus::Serving);
     bench.phase.send_replace(Phase::Draining);
     assert_eq!(next().await, health::health_check_response::ServingStatus::NotServing);
-    drop((asking, answers, balancer, told));
+    drop((client, answers, balancer, updates));
     bench.stop().await;
 }
 
@@ -117,8 +117,8 @@ async fn worker_filters_stay_within_the_hubs_memory_budget() {
         Some(Code::InvalidArgument)
     );
     let hub = bench.node.hub("default").await.expect("it is there");
-    let others = hub.room_for_filter((128 << 20) - 2_000).expect("nobody has any");
-    let first = connect("x".repeat(engine::limits::NAME_BYTES_MAX)).await.expect("there is room for one");
+    let others = hub.reserve_filter_memory((128 << 20) - 2_000).expect("the budget is unused");
+    let first = connect("x".repeat(engine::limits::NAME_BYTES_MAX)).await.expect("one fits the budget");
     assert_eq!(
         connect("y".repeat(engine::limits::NAME_BYTES_MAX)).await.err(),
         Some(Code::ResourceExhausted)

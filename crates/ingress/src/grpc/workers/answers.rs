@@ -25,7 +25,7 @@ use crate::grpc::serve::Shared;
 use crate::grpc::status;
 
 /// Maximum length of worker text quoted in a status, which is sent in a header.
-pub(super) const SAID_CHARS_MAX: usize = 1_000;
+pub(super) const QUOTED_CHARS_MAX: usize = 1_000;
 /// First cluster version in which the id reuse policy covers sub-orchestrations.
 const CHILD_REUSE_SINCE: u32 = 5;
 /// First cluster version that stores the versions and patches of Dapr orchestrations.
@@ -39,7 +39,7 @@ pub(in crate::grpc) async fn complete_activity(
     let (site, hub) = (call.site()?.to_owned(), call.hub().await?);
     tokenless::put_token_back(&hub, &mut answer);
     let settled = settle_activity(&hub, answer, site).await;
-    told(&call, &hub, settled)
+    worker_response(&call, &hub, settled)
 }
 
 /// Sends an activity's outcome to its partition, and returns once it is durable. `site` is the worker's.
@@ -118,17 +118,18 @@ pub(in crate::grpc) async fn complete_turn(
     match settle_turn(&call.shared, &hub, answer).await {
         // Since 1.13, the SDK closes its stream when a turn is rejected, which would rerun all its running activities.
         Err(why) if call.is_python() && status::is_stale(&why) => Ok(proto::CompleteTaskResponse {}),
-        settled => told(&call, &hub, settled),
+        settled => worker_response(&call, &hub, settled),
     }
 }
 
-pub(super) fn told(
+pub(super) fn worker_response(
     call: &Call,
     hub: &Hub,
     settled: Result<(), Status>,
 ) -> Result<proto::CompleteTaskResponse, Status> {
-    let told = if settled.is_err() && java::speaks(call) { java::told(hub, settled) } else { settled };
-    told.map(|()| proto::CompleteTaskResponse {})
+    let outcome =
+        if settled.is_err() && java::speaks(call) { java::hide_rejection(hub, settled) } else { settled };
+    outcome.map(|()| proto::CompleteTaskResponse {})
 }
 
 /// Sends a turn's response to its partition. Returns once it is durable, or buffered if more chunks follow.
@@ -163,15 +164,15 @@ pub(super) fn check_turn(shared: &Shared, hub: &Hub, signed: &str, answer: TurnA
     }
     let mut answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
     turn::carry_over_own_events(&mut answer.actions, token.instance.as_str(), started_at.into());
-    let edition = shared.node.gateway().agreed().edition();
-    if answer.version.is_some() && edition < PATCHES_SINCE {
+    let cluster_version = shared.node.gateway().agreed().edition();
+    if answer.version.is_some() && cluster_version < PATCHES_SINCE {
         return Err(give_up(
             hub,
             &token,
             "orchestration versions and patches need cluster version 5; finish the upgrade",
         ));
     }
-    let replaces_finished = edition >= CHILD_REUSE_SINCE
+    let replaces_finished = cluster_version >= CHILD_REUSE_SINCE
         && answer.actions.iter().any(|it| matches!(it.kind, Some(ActionKind::CreateSubOrchestration(_))))
         && shared.node.id_reuse_policy(hub) == IdReusePolicy::ReplaceFinished;
     let command = Box::new(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
@@ -198,13 +199,13 @@ fn unnamed(hub: &Hub, answer: &TurnAnswer) -> Status {
     if let Ok(instance) = InstanceId::parse(&answer.instance) {
         hub.unnamed(&instance);
     }
-    let mut told = Invalid::Missing.to_string();
+    let mut message = Invalid::Missing.to_string();
     if let Some(failure) = answer.actions.iter().find_map(turn::failure) {
-        told.push_str(". The worker reported: ");
-        told.extend(failure.error_message.chars().take(SAID_CHARS_MAX));
+        message.push_str(". The worker reported: ");
+        message.extend(failure.error_message.chars().take(QUOTED_CHARS_MAX));
     }
-    tracing::warn!(code = codes::TOKEN_INVALID.id, hub = hub.name(), instance = %answer.instance, "{told}");
-    invalid(&told)
+    tracing::warn!(code = codes::TOKEN_INVALID.id, hub = hub.name(), instance = %answer.instance, "{message}");
+    invalid(&message)
 }
 
 /// The complete response and its size, once the last chunk has arrived.
@@ -233,7 +234,7 @@ fn whole(
 /// Rejects an unusable response and redelivers its work item, possibly to the same worker.
 pub(super) fn give_up(hub: &Hub, token: &Token, why: &str) -> Status {
     tracing::warn!(code = codes::TURN_INVALID.id, hub = hub.name(), instance = %token.instance, why, "invalid worker response");
-    hub.spoilt(token);
+    hub.on_invalid_response(token);
     status::invalid(&codes::TURN_INVALID, format!("invalid response: {why}"))
 }
 
@@ -254,12 +255,12 @@ pub(in crate::grpc) async fn abandon_turn(
 }
 
 pub(super) async fn abandon(call: &Call, text: &str) -> Result<(), Status> {
-    give_back(&*call.hub().await?, text);
+    abandon_item(&*call.hub().await?, text);
     Ok(())
 }
 
 /// Abandons a work item. An unknown token counts as already abandoned.
-pub(super) fn give_back(hub: &Hub, text: &str) {
+pub(super) fn abandon_item(hub: &Hub, text: &str) {
     if let Ok(token) = hub.dispatch().token(text) {
         hub.abandoned(&token);
     }
@@ -281,8 +282,8 @@ fn same_instance(token: &Token, named: &str) -> Result<(), Status> {
     Err(invalid("the completion token and the response name different instances"))
 }
 
-fn invalid(told: &str) -> Status {
-    status::invalid(&codes::TOKEN_INVALID, told)
+fn invalid(message: &str) -> Status {
+    status::invalid(&codes::TOKEN_INVALID, message)
 }
 
 pub(super) async fn answer_with(hub: &Hub, token: &Token, command: Box<Command>) -> Result<(), Status> {

@@ -24,7 +24,7 @@ use runtime::hex;
 use runtime::observe::codes;
 use tonic::Status;
 
-use super::answers::{SAID_CHARS_MAX, abandon as give_back, answer_with, give_up, token};
+use super::answers::{QUOTED_CHARS_MAX, abandon as abandon_item, answer_with, give_up, token};
 use super::{turn, unregistered};
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
@@ -37,7 +37,7 @@ pub(in crate::grpc) async fn complete(
 ) -> Result<proto::CompleteTaskResponse, Status> {
     let hub = call.hub().await?;
     let settled = settle(&call.shared, &hub, answer).await;
-    super::answers::told(&call, &hub, settled)
+    super::answers::worker_response(&call, &hub, settled)
 }
 
 /// Sends a batch's outcome to its partition, and returns once it is durable.
@@ -67,26 +67,29 @@ pub(super) async fn settle(
     }
     let outcome = kept(answer, shared.node.id_reuse_policy(hub));
     match outcome.and_then(|outcome| check_targets(shared.node.gateway().agreed().edition(), outcome)) {
-        Ok(outcome) => bring(hub, &token, outcome).await,
+        Ok(outcome) => upload_payloads(hub, &token, outcome).await,
         Err(failure) => fail(hub, &token, failure).await,
     }
 }
 
-/// Fails a batch with a target id that is too long for `edition`, because the engine would drop the action.
-fn check_targets(edition: u32, batch: CompleteEntityBatch) -> Result<CompleteEntityBatch, FailureDetails> {
+/// Fails a batch with a target id that is too long for `cluster_version`, because the engine would drop the action.
+fn check_targets(
+    cluster_version: u32,
+    batch: CompleteEntityBatch,
+) -> Result<CompleteEntityBatch, FailureDetails> {
     let targets = batch.actions.iter().filter_map(|action| action.kind.as_ref()).map(|kind| match kind {
         OperationActionKind::Signal(signal) => &signal.entity,
         OperationActionKind::Start(start) => &start.instance,
     });
     for id in targets.filter(|id| !id.is_empty()) {
-        InstanceId::parse_in(edition, id).map_err(|problem| invalid(problem.to_string()))?;
+        InstanceId::parse_in(cluster_version, id).map_err(|problem| invalid(problem.to_string()))?;
     }
     Ok(batch)
 }
 
 /// Handles a batch whose response cannot be stored.
 pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) -> Result<(), Status> {
-    let why = failure.error_message.chars().take(SAID_CHARS_MAX).collect::<String>();
+    let why = failure.error_message.chars().take(QUOTED_CHARS_MAX).collect::<String>();
     if let (_, count @ 2..) = handed_out(token)? {
         return Err(give_up(
             hub,
@@ -99,11 +102,15 @@ pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) 
     // The failure may quote the oversized input.
     turn::fit(&mut failure);
     let results = vec![OperationResult { output: None, failure: Some(failure) }];
-    bring(hub, token, CompleteEntityBatch { results, keeps_state: true, ..CompleteEntityBatch::default() })
-        .await
+    upload_payloads(
+        hub,
+        token,
+        CompleteEntityBatch { results, keeps_state: true, ..CompleteEntityBatch::default() },
+    )
+    .await
 }
 
-async fn bring(hub: &Hub, token: &Token, outcome: CompleteEntityBatch) -> Result<(), Status> {
+async fn upload_payloads(hub: &Hub, token: &Token, outcome: CompleteEntityBatch) -> Result<(), Status> {
     let (turn, delivered) = handed_out(token)?;
     let command = CompleteEntityBatch {
         entity: token.instance.as_str().to_owned(),
@@ -131,7 +138,7 @@ pub(in crate::grpc) async fn abandon(
     call: Call,
     request: proto::AbandonEntityTaskRequest,
 ) -> Result<proto::AbandonEntityTaskResponse, Status> {
-    give_back(&call, &request.completion_token).await?;
+    abandon_item(&call, &request.completion_token).await?;
     Ok(proto::AbandonEntityTaskResponse {})
 }
 

@@ -44,10 +44,10 @@ const ANSWERING_MAX: usize = 20_000;
 const UNREAD_AFTER: Duration = Duration::from_secs(1);
 
 /// Opens a worker's stream.
-pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Said, Status> {
+pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<OutgoingStream, Status> {
     let mut incoming = messages(body, Arc::clone(&call.shared));
     let first = unary::in_time(incoming.try_next(), &call.shared.options).await??;
-    call.is_still_known()?;
+    call.recheck_credential()?;
     let Some((opening, keeps)) = first.and_then(|first| Some((first.opening?, first.keeps))) else {
         return Err(status::invalid(&codes::METADATA_INVALID, "a worker's first message must set `opening`"));
     };
@@ -64,14 +64,14 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Said, St
         hub,
         shared,
         answering,
-        unsettled: Unsettled::default(),
+        unsettled: PendingResponses::default(),
         refused: Vec::new(),
         failed: None,
         asked: 0,
         is_sending: false,
     }));
-    tokio::spawn(look_after(Arc::downgrade(&work)));
-    Ok(Said(work))
+    tokio::spawn(drive_responses(Arc::downgrade(&work)));
+    Ok(OutgoingStream(work))
 }
 
 fn messages(body: Incoming, shared: Arc<Shared>) -> Messages {
@@ -94,7 +94,7 @@ struct Work {
     hub: Arc<Hub>,
     shared: Arc<Shared>,
     answering: FuturesUnordered<Answering>,
-    unsettled: Unsettled,
+    unsettled: PendingResponses,
     /// Rejections not yet sent to the worker.
     refused: Vec<Refusal>,
     /// A fatal error that occurred while sending was blocked.
@@ -106,17 +106,17 @@ struct Work {
 
 /// Tracks unsettled responses by message number.
 #[derive(Debug, Default)]
-struct Unsettled {
+struct PendingResponses {
     /// Unsettled responses per message. Invariant: never 0.
     open: BTreeMap<u64, usize>,
     /// The sum over `open`.
     total: usize,
     /// The highest message number received, and the last one acknowledged.
     last: u64,
-    told: u64,
+    reported: u64,
 }
 
-impl Unsettled {
+impl PendingResponses {
     fn opened(&mut self, number: u64, answers: usize) {
         self.last = self.last.max(number);
         self.total += answers;
@@ -136,10 +136,10 @@ impl Unsettled {
     }
 
     /// The number up to which all messages are settled, if it has advanced.
-    fn news(&mut self) -> Option<u64> {
+    fn take_watermark(&mut self) -> Option<u64> {
         let upto = self.open.keys().next().map_or(self.last, |first| first - 1);
-        (upto > self.told).then(|| {
-            self.told = upto;
+        (upto > self.reported).then(|| {
+            self.reported = upto;
             upto
         })
     }
@@ -147,7 +147,7 @@ impl Unsettled {
 
 impl Work {
     /// Processes the worker's messages until none is ready.
-    fn hear(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
+    fn receive_messages(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         while self.unsettled.total < ANSWERING_MAX {
             let Some(incoming) = &mut self.incoming else { return Ok(()) };
             match incoming.poll_next_unpin(context) {
@@ -162,21 +162,21 @@ impl Work {
     fn take(&mut self, message: FromWorker) -> Result<(), Status> {
         let FromWorker { opening, turns, activities, returned, number, batches, keeps: _, ends } = message;
         if opening.is_some() {
-            let told = "only a worker's first message may set `opening`";
-            return Err(status::invalid(&codes::METADATA_INVALID, told));
+            let detail = "only a worker's first message may set `opening`";
+            return Err(status::invalid(&codes::METADATA_INVALID, detail));
         }
         if ends {
-            self.items.take_no_more();
+            self.items.stop_deliveries();
         }
         let answers = turns.len() + activities.len() + batches.len();
         if answers > ANSWERING_MAX {
-            let told = format!("{answers} responses in one message exceed the limit of {ANSWERING_MAX}");
-            return Err(status::invalid(&codes::METADATA_INVALID, told));
+            let detail = format!("{answers} responses in one message exceed the limit of {ANSWERING_MAX}");
+            return Err(status::invalid(&codes::METADATA_INVALID, detail));
         }
         if answers > 0 && number <= self.unsettled.last {
-            let told =
+            let detail =
                 format!("message {number} follows {}: message numbers must increase", self.unsettled.last);
-            return Err(status::invalid(&codes::METADATA_INVALID, told));
+            return Err(status::invalid(&codes::METADATA_INVALID, detail));
         }
         self.unsettled.opened(number, answers);
         let mut results = ResultBatches::new(&self.hub, number);
@@ -193,7 +193,7 @@ impl Work {
         }
         self.answering.extend(results.finish());
         for token in returned {
-            answers::give_back(&self.hub, &token);
+            answers::abandon_item(&self.hub, &token);
         }
         Ok(())
     }
@@ -209,31 +209,31 @@ impl Work {
     }
 
     /// Keeps processing responses while the worker is not reading.
-    fn go_on_unread(&mut self, context: &mut Context<'_>) {
-        let heard = self.hear(context);
+    fn process_while_unread(&mut self, context: &mut Context<'_>) {
+        let received = self.receive_messages(context);
         self.settle(context);
         let flooded =
             (self.refused.len() > ANSWERING_MAX).then(|| status::unavailable(&Unavailable::Overloaded));
-        if let Some(why) = heard.err().or(flooded) {
+        if let Some(why) = received.err().or(flooded) {
             self.incoming = None;
             self.failed.get_or_insert(why);
         }
     }
 
     /// Encodes the next message for the worker; empty if there is nothing to send.
-    fn say(&mut self, context: &mut Context<'_>) -> Result<BytesMut, Status> {
-        let mut said = BytesMut::new();
+    fn encode_next(&mut self, context: &mut Context<'_>) -> Result<BytesMut, Status> {
+        let mut outgoing = BytesMut::new();
         self.settle(context);
         let refused = std::mem::take(&mut self.refused);
-        let settled = self.unsettled.news();
+        let settled = self.unsettled.take_watermark();
         if settled.is_some() || !refused.is_empty() {
             let settled = ToWorker { settled: settled.unwrap_or(0), refused, items: Vec::new() };
-            said.reserve(settled.encoded_len());
-            settled.encode_raw(&mut said);
+            outgoing.reserve(settled.encoded_len());
+            settled.encode_raw(&mut outgoing);
         }
         // Collected first, so that the buffer grows once.
         let (mut items, mut bytes) = (Vec::new(), 0);
-        while said.len() + bytes < BATCH_BYTES {
+        while outgoing.len() + bytes < BATCH_BYTES {
             match Pin::new(&mut self.items).poll_next(context) {
                 Poll::Ready(Some(item)) => {
                     let item = item?;
@@ -243,9 +243,9 @@ impl Work {
                 Poll::Ready(None) | Poll::Pending => break,
             }
         }
-        said.reserve(bytes);
-        items.iter().for_each(|item| put_item(&mut said, item));
-        Ok(said)
+        outgoing.reserve(bytes);
+        items.iter().for_each(|item| put_item(&mut outgoing, item));
+        Ok(outgoing)
     }
 }
 
@@ -256,23 +256,23 @@ fn put_item(out: &mut BytesMut, item: &Bytes) {
 }
 
 /// The outgoing side of a worker's stream.
-pub(in crate::grpc) struct Said(Arc<Mutex<Work>>);
+pub(in crate::grpc) struct OutgoingStream(Arc<Mutex<Work>>);
 
 fn lock(work: &Mutex<Work>) -> MutexGuard<'_, Work> {
     work.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Stream for Said {
+impl Stream for OutgoingStream {
     type Item = Result<Bytes, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let mut work = lock(&self.0);
-        let heard = work.failed.take().map_or_else(|| work.hear(context), Err);
-        let said = heard.and_then(|()| work.say(context));
+        let received = work.failed.take().map_or_else(|| work.receive_messages(context), Err);
+        let outgoing = received.and_then(|()| work.encode_next(context));
         work.asked += 1;
-        work.is_sending = said.as_ref().is_ok_and(|said| !said.is_empty());
-        match said {
-            Ok(said) if !said.is_empty() => Poll::Ready(Some(Ok(said.freeze()))),
+        work.is_sending = outgoing.as_ref().is_ok_and(|outgoing| !outgoing.is_empty());
+        match outgoing {
+            Ok(outgoing) if !outgoing.is_empty() => Poll::Ready(Some(Ok(outgoing.freeze()))),
             Ok(_) if work.incoming.is_none() && work.answering.is_empty() => Poll::Ready(None),
             Ok(_) => Poll::Pending,
             Err(status) => Poll::Ready(Some(Err(status))),
@@ -282,17 +282,17 @@ impl Stream for Said {
 
 /// Drives a stream's responses while the worker is not reading, until the stream is polled again or dropped. They would
 /// otherwise hold shared resources: message and payload budgets, and partition slots.
-async fn look_after(work: Weak<Mutex<Work>>) {
+async fn drive_responses(work: Weak<Mutex<Work>>) {
     let mut before = None;
-    while let Some(asked) = work.upgrade().map(|work| lock(&work).asked) {
-        let stands_still = before.replace(asked) == Some(asked);
+    while let Some(requested) = work.upgrade().map(|work| lock(&work).asked) {
+        let stands_still = before.replace(requested) == Some(requested);
         let mut pause = pin!(tokio::time::sleep(UNREAD_AFTER));
         poll_fn(|context| {
             if let Some(work) = work.upgrade().filter(|_| stands_still) {
                 let mut work = lock(&work);
                 // A stream with nothing to send has registered its own waker, which this task must not replace.
-                if work.is_sending && work.asked == asked {
-                    work.go_on_unread(context);
+                if work.is_sending && work.asked == requested {
+                    work.process_while_unread(context);
                 }
             }
             pause.as_mut().poll(context)
@@ -307,25 +307,25 @@ mod tests {
 
     #[test]
     fn a_message_is_settled_when_all_before_it_are() {
-        let mut unsettled = Unsettled::default();
+        let mut unsettled = PendingResponses::default();
         unsettled.opened(1, 2);
         unsettled.opened(2, 1);
         unsettled.settled(2, 1);
         unsettled.settled(1, 1);
-        assert_eq!(unsettled.news(), None, "half of the first is open");
+        assert_eq!(unsettled.take_watermark(), None, "half of the first is open");
         unsettled.settled(1, 1);
-        assert_eq!(unsettled.news(), Some(2));
-        assert_eq!(unsettled.news(), None, "it was told");
+        assert_eq!(unsettled.take_watermark(), Some(2));
+        assert_eq!(unsettled.take_watermark(), None, "it was notified");
     }
 
     #[test]
     fn items_are_spliced_unchanged() {
         let item =
             outlast_proto::durable_task::WorkItem { completion_token: "t".repeat(300), ..Default::default() };
-        let mut said = BytesMut::new();
-        put_item(&mut said, &item.encode_to_vec().into());
-        put_item(&mut said, &item.encode_to_vec().into());
-        let read = ToWorker::decode(said.freeze()).expect("a message");
+        let mut outgoing = BytesMut::new();
+        put_item(&mut outgoing, &item.encode_to_vec().into());
+        put_item(&mut outgoing, &item.encode_to_vec().into());
+        let read = ToWorker::decode(outgoing.freeze()).expect("a message");
         assert_eq!(read.items, [item.clone(), item]);
     }
 }

@@ -12,20 +12,20 @@ const STACK_TRACE: &str = "stack trace";
 
 /// Replaces invalid bytes with `?` in failure types, messages and stack traces. `None` if the message is not
 /// a worker response or not protobuf.
-pub(in crate::grpc) fn mended(message: &[u8], rpc: Rpc) -> Option<Vec<u8>> {
+pub(in crate::grpc) fn sanitized(message: &[u8], rpc: Rpc) -> Option<Vec<u8>> {
     let (name, mut message) = (answer_of(rpc)?, message.to_vec());
-    mend(&mut message, name, DEPTH_MAX).map(|()| message)
+    sanitize(&mut message, name, DEPTH_MAX).map(|()| message)
 }
 
-fn mend(mut bytes: &mut [u8], name: &str, depth: usize) -> Option<()> {
+fn sanitize(mut bytes: &mut [u8], name: &str, depth: usize) -> Option<()> {
     while !bytes.is_empty() {
         let (tag, content) = first_field(bytes)?;
         let (field, after) = bytes.split_at_mut_checked(content.end)?;
         let content = &mut field[content];
         match (name, tag, within(name, tag)) {
-            (FAILURE, 1 | 2, _) | (STACK_TRACE, 1, _) => mend_text(content),
-            (FAILURE, 3, _) => mend(content, STACK_TRACE, depth)?,
-            (_, _, Some(inner)) => mend(content, inner, depth.checked_sub(1)?)?,
+            (FAILURE, 1 | 2, _) | (STACK_TRACE, 1, _) => sanitize_text(content),
+            (FAILURE, 3, _) => sanitize(content, STACK_TRACE, depth)?,
+            (_, _, Some(inner)) => sanitize(content, inner, depth.checked_sub(1)?)?,
             (_, _, None) => {}
         }
         bytes = after;
@@ -33,7 +33,7 @@ fn mend(mut bytes: &mut [u8], name: &str, depth: usize) -> Option<()> {
     Some(())
 }
 
-fn mend_text(mut text: &mut [u8]) {
+fn sanitize_text(mut text: &mut [u8]) {
     while let Err(error) = std::str::from_utf8(text) {
         text = &mut text[error.valid_up_to()..];
         text[0] = b'?';
@@ -63,6 +63,6 @@ mod tests {
 
     #[test]
     fn failure_texts_and_causes_are_repaired_but_results_are_not() {
-        assert_eq!(mended(&answer("a~", "~ü~~"), Rpc::CompleteActivityTask), Some(answer("a~", "?ü??")));
+        assert_eq!(sanitized(&answer("a~", "~ü~~"), Rpc::CompleteActivityTask), Some(answer("a~", "?ü??")));
     }
 }

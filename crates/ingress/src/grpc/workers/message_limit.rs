@@ -97,8 +97,8 @@ pub(in crate::grpc) fn check(bytes: &[u8], name: &str) -> Result<(), Status> {
     if bytes.len() <= 2 * MESSAGES_MAX || count(bytes, name, DEPTH_MAX, MESSAGES_MAX).is_some() {
         return Ok(());
     }
-    let told = format!("the message is malformed or has more than {MESSAGES_MAX} nested messages");
-    Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, told))
+    let message = format!("the message is malformed or has more than {MESSAGES_MAX} nested messages");
+    Err(status::coded(&codes::PAYLOAD_TOO_LARGE, Code::OutOfRange, message))
 }
 
 /// Subtracts the messages in `bytes` from `left`. Also `None` for malformed input, which the decoder might

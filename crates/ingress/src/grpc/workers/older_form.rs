@@ -43,8 +43,8 @@ pub(super) fn is_asked_for(call: &Call) -> Result<bool, Status> {
         None => Ok(false),
         Some(value) if value == "v1" => Ok(true),
         Some(_) => {
-            let told = "\"outlast-entity-request\" must be `v1` or omitted";
-            Err(status::invalid(&codes::METADATA_INVALID, told))
+            let message = "\"outlast-entity-request\" must be `v1` or omitted";
+            Err(status::invalid(&codes::METADATA_INVALID, message))
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::catalog::{Lease, Party};
 use node::Hub;
-use node::events::lease::tell_of_refused;
+use node::events::lease::publish_rejected_worker;
 use partition::dispatch::{Worker, WorkerAdmission};
 use platform::Clock;
 use runtime::observe::codes;
@@ -25,17 +25,21 @@ pub(super) fn receive(hub: &Arc<Hub>, worker: &Worker, now: Duration) -> Result<
     if welcome == WorkerAdmission::Works {
         return Ok(());
     }
-    let (code, told) = (codes::WORKER_OF_ANOTHER_APP.id, named(hub.name(), &lease, worker));
+    let (code, message) = (codes::WORKER_OF_ANOTHER_APP.id, named(hub.name(), &lease, worker));
     if welcome == WorkerAdmission::StandsBy {
-        tracing::info!(code, "a worker is on standby: {told}");
+        tracing::info!(code, "a worker is on standby: {message}");
         return Ok(());
     }
     hub.metrics().workers_refused.inc();
-    if hub.strangers().sent_away((&worker.site, &worker.app), now) {
-        tracing::warn!(code, "a worker was refused: {told}");
-        tokio::spawn(tell_of_refused(Arc::clone(hub), lease, (worker.site.clone(), worker.app.clone())));
+    if hub.other_app_workers().record_rejection((&worker.site, &worker.app), now) {
+        tracing::warn!(code, "a worker was refused: {message}");
+        tokio::spawn(publish_rejected_worker(
+            Arc::clone(hub),
+            lease,
+            (worker.site.clone(), worker.app.clone()),
+        ));
     }
-    Err(status::coded(&codes::WORKER_OF_ANOTHER_APP, Code::FailedPrecondition, told))
+    Err(status::coded(&codes::WORKER_OF_ANOTHER_APP, Code::FailedPrecondition, message))
 }
 
 /// An admitted worker, which may be rejected later if the hub changes owner.

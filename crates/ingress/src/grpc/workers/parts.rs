@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use engine::event::OrchestrationTraceContext;
 use engine::id::{Epoch, HubId};
 use engine::limits::TURN_BYTES_MAX;
-use partition::dispatch::{HandOutId, Work};
+use partition::dispatch::{DeliveryId, Work};
 use prost::Message as _;
 
 use super::message_limit;
@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 4 * TURN_BYTES_MAX;
 const ANSWERS_MAX: usize = 1_024;
 
 /// Identifies a delivery. The ids of different leaders can collide, but their epochs differ.
-type Delivery = (Epoch, HandOutId);
+type Delivery = (Epoch, DeliveryId);
 
 /// Identifies a part's response by hub, instance and delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,20 +77,20 @@ impl Parts {
     /// Adds a part of `bytes` bytes, which may be the last.
     pub(in crate::grpc) fn join(&self, of: PartOf, part: TurnAnswer, bytes: usize) -> Joined {
         let index = u32::try_from(part.chunk_index.unwrap_or(0)).unwrap_or(u32::MAX);
-        let mut inside = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (hand_out, key) = (of.hand_out, (of.hub, of.work));
-        let mut pending = match inside.take(&key) {
+        let mut pending = match inner.take(&key) {
             // Parts of an earlier delivery are void.
             Some(pending) if pending.hand_out == hand_out => pending,
             Some(later) if later.hand_out > hand_out => {
-                inside.put(key, later);
+                inner.put(key, later);
                 return Joined::Broken("the turn has been redelivered".to_owned());
             }
             Some(_) | None => Pending::new(hand_out),
         };
         if index < pending.next && part.is_partial {
             // The reply to this part was lost.
-            inside.put(key, pending);
+            inner.put(key, pending);
             return Joined::Waiting;
         }
         if index != pending.next {
@@ -108,16 +108,16 @@ impl Parts {
         if pending.bytes > TURN_BYTES_MAX {
             return Joined::TooLarge(pending.bytes);
         }
-        inside.make_room(pending.bytes);
-        inside.put(key, pending);
+        inner.make_room(pending.bytes);
+        inner.put(key, pending);
         Joined::Waiting
     }
 
     /// Whether parts of this delivery are waiting.
     pub(in crate::grpc) fn has(&self, of: &PartOf) -> bool {
-        let inside = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        !inside.pending.is_empty()
-            && inside
+        let inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        !inner.pending.is_empty()
+            && inner
                 .pending
                 .get(&(of.hub, of.work.clone()))
                 .is_some_and(|pending| pending.hand_out == of.hand_out)
@@ -199,7 +199,7 @@ mod tests {
 
     fn of(hand_out: u64) -> PartOf {
         let instance = InstanceId::parse("a").expect("an id");
-        let hand_out = (Epoch::default(), HandOutId(hand_out));
+        let hand_out = (Epoch::default(), DeliveryId(hand_out));
         PartOf { hub: HubId(1), work: Work::Turn { instance }, hand_out }
     }
 
@@ -263,14 +263,14 @@ mod tests {
         let parts = Parts::default();
         for number in 0..5 {
             let instance = InstanceId::parse(&format!("a{number}")).expect("an id");
-            let hand_out = (Epoch::default(), HandOutId(9 - number));
+            let hand_out = (Epoch::default(), DeliveryId(9 - number));
             let of = PartOf { hub: HubId(1), work: Work::Turn { instance }, hand_out };
             assert_eq!(parts.join(of, part(0, true), TURN_BYTES_MAX), Joined::Waiting);
         }
-        let inside = parts.0.lock().expect("no panic");
-        assert_eq!((inside.bytes, inside.pending.len()), (BYTES_MAX, 4));
-        let is_first = |pending: &Pending| pending.hand_out.1 == HandOutId(9);
-        assert!(!inside.pending.values().any(is_first), "numbers of different partitions tell no age");
+        let inner = parts.0.lock().expect("no panic");
+        assert_eq!((inner.bytes, inner.pending.len()), (BYTES_MAX, 4));
+        let is_first = |pending: &Pending| pending.hand_out.1 == DeliveryId(9);
+        assert!(!inner.pending.values().any(is_first), "numbers of different partitions tell no age");
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub(super) async fn until_owned(call: &Call) -> Result<(), Status> {
     while must_wait(call).await? {
         tokio::select! {
             biased;
-            status = call.shared.until_sent_away(Phase::Draining) => return Err(status),
+            status = call.shared.until_disconnect(Phase::Draining) => return Err(status),
             status = call.until_over() => return Err(status),
             _changed = changes.changed() => {}
         }

@@ -30,9 +30,9 @@ use crate::grpc::serve::{Phase, Shared};
 use crate::grpc::status;
 
 /// Interval between idle checks.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Idle checks before a ping: 20 to 25 seconds. Workers disconnect after 120.
-const QUIET_LOOKS: u32 = 5;
+const IDLE_CHECKS: u32 = 5;
 /// `WorkItem { healthPing: HealthPing {} }`.
 pub(super) const PING: &[u8] = &[0x22, 0];
 /// Streams per hub. Each uses several kilobytes even if it is never read.
@@ -75,35 +75,35 @@ pub(super) async fn open(
     };
     let clock = Arc::clone(&call.shared.node.platform().clock);
     other_apps::receive(&hub, &worker, clock.monotonic())?;
-    let too_many = |told| status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, told);
+    let too_many = |message| status::coded(&codes::TOO_MANY_WORKERS, Code::ResourceExhausted, message);
     if hub.dispatch().workers() >= WORKERS_MAX {
         return Err(too_many(format!(
             "this task hub has reached its limit of {WORKERS_MAX} connected workers"
         )));
     }
-    let room = hub.room_for_filter(bytes_of(&worker.filter));
-    let room =
-        room.ok_or_else(|| too_many("this task hub has reached its size limit for worker filters".into()))?;
+    let reservation = hub.reserve_filter_memory(bytes_of(&worker.filter));
+    let reservation = reservation
+        .ok_or_else(|| too_many("this task hub has reached its size limit for worker filters".into()))?;
     let (shared, over) = (Arc::clone(&call.shared), call.until_over());
-    let mut look = tokio::time::interval(LOOK_EVERY);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     Ok(WorkItems {
         items: hub.connect(worker.clone()),
         guest: AdmittedWorker { hub, worker, clock },
         tokenless,
         dapr,
         read,
-        look,
-        quiet_looks: 0,
+        idle_check: ticker,
+        idle_checks: 0,
         ending: Box::pin(async move {
             tokio::select! {
                 biased;
-                status = shared.until_sent_away(Phase::Draining) => status,
+                status = shared.until_disconnect(Phase::Draining) => status,
                 status = over => status,
             }
         }),
         ended: false,
-        _room: room,
+        _permit: reservation,
     })
 }
 
@@ -135,7 +135,7 @@ fn worker(request: proto::GetWorkItemsRequest, (site, app): (String, String)) ->
             activities: request.max_concurrent_activity_work_items,
             batches: request.max_concurrent_entity_work_items,
         },
-        at_once: u32::MAX,
+        concurrency_max: u32::MAX,
         item_bytes_max: None,
         past: if request.capabilities.contains(&streaming) { Past::Streamed } else { Past::Inline },
         site,
@@ -157,12 +157,12 @@ fn names(filters: impl Iterator<Item = (String, Vec<String>)>) -> Result<Names, 
     for (name, versions) in filters {
         entries += 1 + versions.len();
         if entries > FILTER_ENTRIES_MAX {
-            let told = format!("a filter must have at most {FILTER_ENTRIES_MAX} names and versions");
-            return Err(status::invalid(&codes::METADATA_INVALID, told));
+            let message = format!("a filter must have at most {FILTER_ENTRIES_MAX} names and versions");
+            return Err(status::invalid(&codes::METADATA_INVALID, message));
         }
         if versions.iter().chain([&name]).any(|text| text.len() > NAME_BYTES_MAX) {
-            let told = format!("a name or version in a filter must have at most {NAME_BYTES_MAX} bytes");
-            return Err(status::invalid(&codes::METADATA_INVALID, told));
+            let message = format!("a name or version in a filter must have at most {NAME_BYTES_MAX} bytes");
+            return Err(status::invalid(&codes::METADATA_INVALID, message));
         }
         let versions: BTreeSet<String> = versions.into_iter().collect();
         // Duplicate names allow the union of their versions. An empty list means any version.
@@ -186,18 +186,18 @@ pub(in crate::grpc) struct WorkItems {
     dapr: Option<DaprWorker>,
     /// Adapts an item to the worker's SDK.
     read: fn(Bytes) -> Bytes,
-    look: Interval,
-    quiet_looks: u32,
+    idle_check: Interval,
+    idle_checks: u32,
     /// Resolves when the node stops or stops serving, or the worker loses access.
     ending: Pin<Box<dyn Future<Output = Status> + Send>>,
     ended: bool,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl WorkItems {
     /// Stops assigning new items to the worker.
-    pub(super) fn take_no_more(&self) {
-        self.items.take_no_more();
+    pub(super) fn stop_deliveries(&self) {
+        self.items.stop_deliveries();
     }
 }
 
@@ -226,11 +226,11 @@ impl Stream for WorkItems {
                 (Some(tokenless), _) => tokenless.put_into(item),
             };
             if let Some(item) = item {
-                self.quiet_looks = 0;
+                self.idle_checks = 0;
                 return Poll::Ready(Some(Ok(item)));
             }
         }
-        while self.look.poll_tick(context).is_ready() {
+        while self.idle_check.poll_tick(context).is_ready() {
             if self.guest.is_refused()
                 && self.items.are_answered()
                 && let Err(why) = self.guest.receive()
@@ -238,14 +238,14 @@ impl Stream for WorkItems {
                 self.ended = true;
                 return Poll::Ready(Some(Err(why)));
             }
-            self.quiet_looks += 1;
+            self.idle_checks += 1;
             // Tokenless SDKs do not support pings, and log a warning for each. Dapr 1.18 drops its stream on a ping,
             // which would run its activities again.
-            if is_ping_due(self.quiet_looks)
+            if is_ping_due(self.idle_checks)
                 && self.tokenless.is_none()
                 && self.dapr != Some(DaprWorker::Presumed)
             {
-                self.quiet_looks = 0;
+                self.idle_checks = 0;
                 let ping = if self.dapr == Some(DaprWorker::Declared) { DaprWorker::PING } else { PING };
                 return Poll::Ready(Some(Ok(Bytes::from_static(ping))));
             }
@@ -254,8 +254,8 @@ impl Stream for WorkItems {
     }
 }
 
-fn is_ping_due(quiet_looks: u32) -> bool {
-    quiet_looks >= QUIET_LOOKS
+fn is_ping_due(idle_checks: u32) -> bool {
+    idle_checks >= IDLE_CHECKS
 }
 
 #[cfg(test)]
@@ -273,10 +273,10 @@ mod tests {
 
     #[test]
     fn a_quiet_worker_is_pinged_after_20_to_25_seconds() {
-        let looks = (1..).find(|looks| is_ping_due(*looks)).expect("it is pinged");
+        let checks = (1..).find(|checks| is_ping_due(*checks)).expect("it is pinged");
         // The first check is at most one interval after the last item.
         assert_eq!(
-            (LOOK_EVERY * (looks - 1), LOOK_EVERY * looks),
+            (POLL_INTERVAL * (checks - 1), POLL_INTERVAL * checks),
             (Duration::from_secs(20), Duration::from_secs(25))
         );
     }

@@ -39,11 +39,12 @@ pub(in crate::grpc) async fn settle(call: Call, refused: Box<Refused>) -> Result
             is_readable = skimmed.add(&data);
         }
     }
-    call.is_still_known()?;
+    call.recheck_credential()?;
     let hub = call.hub().await?;
     tokenless::put_token_back(&hub, &mut skimmed);
     let settled = settle_skimmed(&call, &hub, skimmed, status).await;
-    answers::told(&call, &hub, settled).map(|told: CompleteTaskResponse| unary::framed(&told))
+    answers::worker_response(&call, &hub, settled)
+        .map(|response: CompleteTaskResponse| unary::framed(&response))
 }
 
 async fn settle_skimmed(

@@ -7,7 +7,7 @@
 use engine::event::{ActionKind, CompleteOrchestration};
 use node::Hub;
 use outlast_proto::durable_task as proto;
-use partition::dispatch::{Kind, NAME_UNSAID, Token};
+use partition::dispatch::{Kind, NAME_OMITTED, Token};
 use proto::OrchestrationStatus;
 use proto::operation_result::ResultType;
 use runtime::observe::codes;
@@ -15,7 +15,7 @@ use runtime::observe::codes;
 use super::wire::{ActivityAnswer, TurnAnswer};
 
 /// Work kind, unqualified error type, and the text before and after the task name.
-const SAID: [(Kind, &str, &str, &str); 13] = [
+const ERROR_PATTERNS: [(Kind, &str, &str, &str); 13] = [
     // Python
     (Kind::Turn, "OrchestratorNotRegisteredError", "A '", "' orchestrator was not registered."),
     (Kind::Activity, "ActivityNotRegisteredError", "Activity function named '", "' was not registered!"),
@@ -38,7 +38,8 @@ const SAID: [(Kind, &str, &str, &str); 13] = [
 ];
 
 /// The stack frame in which Java's worker dereferences a missing orchestration.
-const JAVA_LOOKS: &str = "com.microsoft.durabletask.TaskOrchestrationExecutor$ContextImplTask.processEvent(";
+const JAVA_LOOKUP_FRAME: &str =
+    "com.microsoft.durabletask.TaskOrchestrationExecutor$ContextImplTask.processEvent(";
 
 /// How later Java workers begin their message for a missing orchestration. Advice follows the name.
 const JAVA_NO_FACTORY: &str = "No orchestration factory registered for orchestration type '";
@@ -46,8 +47,9 @@ const JAVA_NO_FACTORY: &str = "No orchestration factory registered for orchestra
 /// Extracts the unregistered task's name from an error.
 fn named<'a>(kind: Kind, error_type: &str, message: &'a str) -> Option<&'a str> {
     let error_type = error_type.rsplit('.').next()?;
-    let said = SAID.iter().filter(|(of, is, ..)| (*of, *is) == (kind, error_type));
-    said.filter_map(|(.., before, after)| message.strip_prefix(*before)?.strip_suffix(*after))
+    let patterns = ERROR_PATTERNS.iter().filter(|(of, is, ..)| (*of, *is) == (kind, error_type));
+    patterns
+        .filter_map(|(.., before, after)| message.strip_prefix(*before)?.strip_suffix(*after))
         .find(|name| (1..=engine::limits::NAME_BYTES_MAX).contains(&name.len()))
 }
 
@@ -60,14 +62,14 @@ pub(super) fn orchestration(answer: &TurnAnswer) -> Option<&str> {
         failure_details.as_ref().filter(|_| *orchestration_status == OrchestrationStatus::Failed as i32)?;
     let place = failure.stack_trace.as_ref().and_then(|trace| trace.lines().next());
     if failure.error_type == "java.lang.NullPointerException"
-        && place.is_some_and(|place| place.contains(JAVA_LOOKS))
+        && place.is_some_and(|place| place.contains(JAVA_LOOKUP_FRAME))
     {
-        return Some(NAME_UNSAID);
+        return Some(NAME_OMITTED);
     }
     if failure.error_type == "java.lang.IllegalStateException"
         && failure.error_message.starts_with(JAVA_NO_FACTORY)
     {
-        return Some(NAME_UNSAID);
+        return Some(NAME_OMITTED);
     }
     named(Kind::Turn, &failure.error_type, &failure.error_message)
 }
@@ -96,7 +98,7 @@ pub(super) fn entity(answer: &proto::EntityBatchResult) -> Option<&str> {
 pub(super) fn pass_on(hub: &Hub, token: &Token, name: &str) {
     let (code, instance) = (codes::NO_WORKER.id, &token.instance);
     tracing::info!(code, hub = hub.name(), %instance, name, "a worker received a task that it has not registered");
-    hub.lacked(token, name);
+    hub.reassign_unregistered(token, name);
 }
 
 #[cfg(test)]
@@ -162,7 +164,7 @@ mod tests {
         let failed_at = |place: &str| {
             let mut failure = FailureDetails::new("java.lang.NullPointerException", String::new());
             failure.stack_trace =
-                Some(format!("\tat {place}\n\tat {JAVA_LOOKS}TaskOrchestrationExecutor.java:748)\n"));
+                Some(format!("\tat {place}\n\tat {JAVA_LOOKUP_FRAME}TaskOrchestrationExecutor.java:748)\n"));
             let completion = CompleteOrchestration {
                 orchestration_status: OrchestrationStatus::Failed as i32,
                 failure_details: Some(failure),
@@ -170,8 +172,8 @@ mod tests {
             };
             Action { id: 0, kind: Some(ActionKind::CompleteOrchestration(completion)) }
         };
-        let own = format!("{JAVA_LOOKS}TaskOrchestrationExecutor.java:748)");
-        assert_eq!(orchestration_of(vec![failed_at(&own)]).as_deref(), Some(NAME_UNSAID));
+        let own = format!("{JAVA_LOOKUP_FRAME}TaskOrchestrationExecutor.java:748)");
+        assert_eq!(orchestration_of(vec![failed_at(&own)]).as_deref(), Some(NAME_OMITTED));
         assert_eq!(orchestration_of(vec![failed_at("shop.Orders.run(Orders.java:17)")]), None);
     }
 

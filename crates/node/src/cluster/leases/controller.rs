@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 
 use super::pause::{Pause, Pauses};
 use super::sites::SiteView;
-use super::steps::{self, Known, Raised, Step, Watch};
+use super::steps::{self, HubFacts, Raised, Step, Watch};
 use crate::access::audited;
 use crate::layout::Layout;
 use crate::{Hub, Node};
@@ -54,21 +54,21 @@ impl Node {
                 pauses.remove(&HubId(lease.hub));
                 continue;
             };
-            let (step, heirs) = {
-                let known = Known {
+            let (step, successors) = {
+                let known = HubFacts {
                     hub: hub.id(),
                     partitions: hub.partitions(),
                     layout,
                     seen,
                     leader_of: &|partition| self.leader_of((hub.id(), partition)),
                     has_workers_at: &|site| {
-                        let heir = Party { site, app: lease.given().1.app };
-                        hub.dispatch().has_workers_of(&Whose::from(heir))
+                        let successor = Party { site, app: lease.given().1.app };
+                        hub.dispatch().has_workers_of(&Whose::from(successor))
                     },
                 };
                 let step = watch.next(&lease, &known, times, self.config.lease.silence_max);
                 let fails_over = matches!(step, Step::Move(_, LeaseCause::Failover));
-                (step, if fails_over { known.heirs(&lease) } else { Vec::new() })
+                (step, if fails_over { known.failover_targets(&lease) } else { Vec::new() })
             };
             // Failovers come in bulk, and their pause is better measured from the site's last contact.
             if lease.moving.as_ref().is_some_and(|moving| moving.cause() != LeaseCause::Failover) {
@@ -78,33 +78,33 @@ impl Node {
             }
             if step != Step::Rest {
                 let silent = watch.silent_for(&lease.owner, times.0);
-                due.push((hub, lease, step, heirs, silent));
+                due.push((hub, lease, step, successors, silent));
             }
         }
         // Concurrently, so that no hub waits for another's commit or unresponsive partition.
         let pauses = &*pauses;
-        let taken = due.iter().map(|(hub, lease, step, heirs, silent)| {
-            self.take_lease_step(hub, lease, (step, heirs.as_slice()), (pauses.get(&hub.id()), *silent))
+        let taken = due.iter().map(|(hub, lease, step, successors, silent)| {
+            self.take_lease_step(hub, lease, (step, successors.as_slice()), (pauses.get(&hub.id()), *silent))
         });
         join_all(taken).await;
     }
 
-    /// `heirs` are the candidate sites of a failover, and empty for any other step.
+    /// `successors` are the candidate sites of a failover, and empty for any other step.
     async fn take_lease_step(
         &self,
         hub: &Arc<Hub>,
         lease: &Lease,
-        (step, heirs): (&Step, &[String]),
+        (step, successors): (&Step, &[String]),
         (pause, silent): (Option<&Pause>, Duration),
     ) {
         match (step, &lease.moving) {
             (Step::Move(to, cause), _) => {
-                let heir = self.first_with_workers(hub, heirs, lease.given().1.app).await;
-                self.send_lease(lease, heir.unwrap_or_else(|| to.clone()), (*cause, 0)).await;
+                let successor = self.first_with_workers(hub, successors, lease.given().1.app).await;
+                self.send_lease(lease, successor.unwrap_or_else(|| to.clone()), (*cause, 0)).await;
             }
             (Step::Note { is_gone }, _) => self.note_owner(lease, *is_gone).await,
-            (Step::Carry, Some(moving)) => self.carry(hub, lease, (moving, pause, silent)).await,
-            (Step::Rest | Step::Carry, _) => {}
+            (Step::Advance, Some(moving)) => self.advance_move(hub, lease, (moving, pause, silent)).await,
+            (Step::Rest | Step::Advance, _) => {}
         }
     }
 
@@ -148,7 +148,7 @@ impl Node {
 
     /// Raises every partition to the move's epoch, then grants the lease. `pause` holds the read probe and how long
     /// the owner has been unresponsive.
-    async fn carry(
+    async fn advance_move(
         &self,
         hub: &Arc<Hub>,
         lease: &Lease,
@@ -157,13 +157,13 @@ impl Node {
         // Includes the grant.
         self.metrics.leases.messages.inc_by(u64::from(hub.partitions()) + 1);
         let is_led = (0..hub.partitions()).all(|at| self.leader_of((hub.id(), PartitionId(at))).is_some());
-        let patience = if is_led { RAISE_WAIT } else { RAISE_WAIT_UNLED };
-        let raised = tokio::time::timeout(patience, raise(hub, (lease, moving))).await;
+        let timeout = if is_led { RAISE_WAIT } else { RAISE_WAIT_UNLED };
+        let raised = tokio::time::timeout(timeout, raise(hub, (lease, moving))).await;
         match raised.unwrap_or(Raised::Some) {
             Raised::All => {}
             Raised::Some => return tracing::debug!(hub = lease.hub, "some partitions have an older lease"),
             Raised::Over => {
-                let known = tokio::time::timeout(patience, self.highest_epoch(hub)).await;
+                let known = tokio::time::timeout(timeout, self.highest_epoch(hub)).await;
                 let known = known.ok().and_then(Result::ok).unwrap_or(0);
                 return self.send_lease(lease, moving.to.clone(), (LeaseCause::Renewed, known)).await;
             }
@@ -200,8 +200,8 @@ impl Node {
     /// The highest lease epoch that a partition of a hub has.
     async fn highest_epoch(&self, hub: &Hub) -> Result<u64, Unavailable> {
         let mut highest = 0;
-        let asked = (0..hub.partitions()).map(|partition| hub.query(PartitionId(partition), query::Meta));
-        for meta in join_all(asked).await {
+        let requests = (0..hub.partitions()).map(|partition| hub.query(PartitionId(partition), query::Meta));
+        for meta in join_all(requests).await {
             highest = highest.max(meta?.epoch.lease.0);
         }
         Ok(highest)
@@ -211,11 +211,11 @@ impl Node {
 /// The hub's open work and log positions under its new owner. `None` if a partition did not respond.
 async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
     let counts = || WorkerCoverage { open_max: OPEN_MAX, ..WorkerCoverage::default() };
-    let asked = hub.partition_ids();
-    let asked = asked.map(|partition| hub.query(partition, query::Fitness(counts())));
+    let requests = hub.partition_ids();
+    let requests = requests.map(|partition| hub.query(partition, query::Fitness(counts())));
     let (mut open, mut positions) = (OpenWork::default(), Vec::new());
-    for told in join_all(asked).await {
-        let Ok(WorkerCoverage { open: Some(found), committed: Some(at), .. }) = told else {
+    for outcome in join_all(requests).await {
+        let Ok(WorkerCoverage { open: Some(found), committed: Some(at), .. }) = outcome else {
             return None;
         };
         open.activities += found.activities;
@@ -226,14 +226,14 @@ async fn open_work(hub: &Hub) -> Option<(OpenWork, Vec<LogPosition>)> {
 }
 
 async fn raise(hub: &Arc<Hub>, (lease, moving): (&Lease, &LeaseMove)) -> Raised {
-    let mut asked = JoinSet::new();
+    let mut requests = JoinSet::new();
     for partition in hub.partition_ids() {
         let (hub, command) = (Arc::clone(hub), steps::raise(lease, moving));
-        asked.spawn(async move { hub.ask_partition(partition, Command::RaiseEpoch(command)).await });
+        requests.spawn(async move { hub.ask_partition(partition, Command::RaiseEpoch(command)).await });
     }
     let mut raised = Raised::All;
-    while let Some(told) = asked.join_next().await {
-        let answer = told.ok().and_then(Result::ok);
+    while let Some(outcome) = requests.join_next().await {
+        let answer = outcome.ok().and_then(Result::ok);
         raised = raised.max(Raised::by(answer.as_ref()));
         if raised == Raised::Over {
             break;
@@ -260,7 +260,7 @@ mod tests {
         let implied =
             |hub: &Arc<Hub>| Lease { hub: hub.id().0, owner: "none".to_owned(), ..Lease::default() };
         let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
-        watch.heard(node.open_hub_list().iter().map(implied).collect(), Duration::ZERO);
+        watch.on_leases(node.open_hub_list().iter().map(implied).collect(), Duration::ZERO);
         let (seen, before) = (node.seen(&layout), node.metrics.leases.messages.get());
         let _ended = node.move_leases((&layout, &seen), &mut watch, &mut pauses).now_or_never();
         assert!(node.metrics.leases.messages.get() >= before + 2, "both are sent before anything is awaited");

@@ -29,9 +29,9 @@ use crate::access::audited;
 use crate::{Hub, Node};
 
 /// The sampling interval for site liveness. Shorter outages go unnoticed.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between checks of a blocked failback.
-const ASK_EVERY: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of the health probe.
 const HEALTH_WAIT: Duration = Duration::from_secs(5);
 /// The handover's timeout, as for a manual one.
@@ -47,7 +47,7 @@ pub(crate) async fn run(node: Arc<Node>) {
 /// Publishes since when each live site has been up.
 async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration>>) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let (layout, now) = (node.catalog.cached(), node.platform.clock.monotonic());
         let seen = node.seen(&layout);
         there.send_modify(|there| {
@@ -61,7 +61,7 @@ async fn watch_sites(node: &Node, there: watch::Sender<BTreeMap<String, Duration
 
 async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, Duration>>) {
     // The earliest next check of each hub; never while one is in progress.
-    let mut asked: BTreeMap<HubId, Duration> = BTreeMap::new();
+    let mut sent_at: BTreeMap<HubId, Duration> = BTreeMap::new();
     let mut closed: BTreeMap<HubId, Gate> = BTreeMap::new();
     // Checks run independently, because one can take minutes.
     let mut under_way = FuturesUnordered::new();
@@ -75,12 +75,12 @@ async fn send_hubs_back(node: &Node, mut seen: watch::Receiver<BTreeMap<String, 
         if let Some((gate, hub, began)) = looked {
             note_gate(&mut closed, &hub, gate);
             // Pause for as long as the check took: scanning many instances is expensive.
-            asked.insert(hub.id(), now + now.saturating_sub(began) + ASK_EVERY);
+            sent_at.insert(hub.id(), now + now.saturating_sub(began) + REFRESH_INTERVAL);
         } else if node.catalog().is_leader() {
             let there = seen.borrow_and_update().clone();
-            asked.retain(|_, again| *again > now);
+            sent_at.retain(|_, again| *again > now);
             for hub in node.open_hub_list() {
-                if let Entry::Vacant(again) = asked.entry(hub.id())
+                if let Entry::Vacant(again) = sent_at.entry(hub.id())
                     && let Some((lease, facts)) = node.ready(&hub, &there, now)
                 {
                     again.insert(Duration::MAX);
@@ -122,8 +122,8 @@ impl Node {
         now: Duration,
     ) -> Option<(Lease, ReturnFacts)> {
         let lease = hub.lease().borrow().clone()?;
-        let heard_for = now.saturating_sub(*there.get(lease.policy.preferred.as_ref()?)?);
-        let facts = ReturnFacts { heard_for, returns: 0, behind: 0, objection: None };
+        let reachable_for = now.saturating_sub(*there.get(lease.policy.preferred.as_ref()?)?);
+        let facts = ReturnFacts { reachable_for, returns: 0, behind: 0, objection: None };
         let at = timestamp(self.clock().wall());
         let is_ready = match may_return(&lease, at, &facts) {
             Ok(_) => true,
@@ -135,7 +135,7 @@ impl Node {
     }
 
     /// Queries the partitions. Returns the facts, their time, and the partitions that were only partly scanned.
-    async fn ask_around(
+    async fn query_partitions(
         &self,
         hub: &Arc<Hub>,
         lease: &Lease,
@@ -146,17 +146,17 @@ impl Node {
         let site = lease.policy.preferred.as_deref()?;
         let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..*facts };
         let layout = self.catalog.cached();
-        let prospect = self.prospect(hub, &layout, Party { site, app: &lease.app }).await;
+        let preflight = self.handover_preflight(hub, &layout, Party { site, app: &lease.app }).await;
         // The site's replicas may have been replaced during its outage. It then lacks the whole log.
         let has_rows = |at| !replicas_at(&layout, (hub, PartitionId(at)), site).is_empty();
-        facts.behind = if (0..hub.partitions()).any(has_rows) { prospect.behind } else { u64::MAX };
-        let is_served = prospect.has_workers && prospect.untaken.is_empty() && prospect.silent.is_empty();
+        facts.behind = if (0..hub.partitions()).any(has_rows) { preflight.behind } else { u64::MAX };
+        let is_served = preflight.has_workers && preflight.untaken.is_empty() && preflight.silent.is_empty();
         facts.objection = (!is_served).then_some(Gate::Workers);
         // Send the health probe only if the other gates are open.
         if is_open(lease, at, &facts) {
             facts.objection = (!is_healthy(hub, lease, site).await).then_some(Gate::Health);
         }
-        Some((facts, at, prospect.partial))
+        Some((facts, at, preflight.partial))
     }
 
     /// Starts the failback if every gate is open, or proposes it if only approval is missing. Returns the first
@@ -169,15 +169,15 @@ impl Node {
         seen: &watch::Receiver<BTreeMap<String, Duration>>,
     ) -> Option<Gate> {
         let site = lease.policy.preferred.as_deref()?;
-        let (mut facts, mut at, partial) = self.ask_around(hub, lease, &facts).await?;
+        let (mut facts, mut at, partial) = self.query_partitions(hub, lease, &facts).await?;
         if !partial.is_empty() && is_open(lease, at, &facts) {
             if !takes_all(hub, &partial, Party { site, app: &lease.app }).await {
                 return Some(Gate::Workers);
             }
             // The check may have taken minutes.
             let Some(since) = seen.borrow().get(site).copied() else { return Some(Gate::Stable) };
-            facts.heard_for = self.platform.clock.monotonic().saturating_sub(since);
-            (facts, at, _) = self.ask_around(hub, lease, &facts).await?;
+            facts.reachable_for = self.platform.clock.monotonic().saturating_sub(since);
+            (facts, at, _) = self.query_partitions(hub, lease, &facts).await?;
         }
         let command = match may_return(lease, at, &facts) {
             Ok(site) => {

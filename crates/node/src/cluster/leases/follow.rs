@@ -26,7 +26,7 @@ const SETTLE_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy)]
 pub struct Poll<'a> {
     /// The answers of all nodes.
-    pub sightings: &'a [Sighting],
+    pub observations: &'a [Sighting],
     /// The live sites that have a node able to lead.
     pub sites: &'a [&'a str],
     /// The hub's failure timeout.
@@ -45,7 +45,7 @@ pub enum Finding {
     /// The catalog's record of the owner's workers is out of date.
     Record(NoteWorker),
     /// The owner has had no worker for the failure timeout. [`fail_over`] decides what follows.
-    Deserted,
+    NoWorkers,
 }
 
 /// Why a hub stays at an owner that has no workers.
@@ -95,13 +95,13 @@ impl OwnerWatch {
                 self.absent_since = None;
             }
         }
-        let is_deserted = worker.is_none_or(|worker| !worker.is_connected)
+        let has_no_workers = worker.is_none_or(|worker| !worker.is_connected)
             && *self.absent_since.get_or_insert(poll.now) + poll.timeout <= poll.now;
         match &self.last_app {
             Some(app) if lease.awaits_worker || lease.last_worker_app.as_ref() != Some(app) => {
                 Finding::Record(NoteWorker { hub: lease.hub, epoch: lease.epoch, app: app.clone() })
             }
-            _ if is_deserted => Finding::Deserted,
+            _ if has_no_workers => Finding::NoWorkers,
             _ => Finding::Steady,
         }
     }
@@ -112,7 +112,7 @@ impl OwnerWatch {
             self.polled.map_or_else(|| poll.at.since(lease.since.into()), |at| poll.now.saturating_sub(at));
         let is_owner =
             |it: &&Sighting| it.site == lease.owner && (lease.app.is_empty() || it.app == lease.app);
-        let owners = || poll.sightings.iter().filter(is_owner);
+        let owners = || poll.observations.iter().filter(is_owner);
         // The recorded app stays while it is connected, so that two apps cause no stream of catalog writes.
         let connected = owners()
             .filter(|it| it.is_connected)
@@ -124,7 +124,7 @@ impl OwnerWatch {
 /// The move that takes a deserted hub to a standby. `changes` are the lease's receipts.
 pub fn fail_over(lease: &Lease, changes: &[LeaseChange], poll: &Poll<'_>) -> Result<MoveLease, Hold> {
     let settle = SETTLE_MAX.min(poll.timeout / 2);
-    let settled = poll.sightings.iter().filter(|it| it.is_connected && it.age >= settle);
+    let settled = poll.observations.iter().filter(|it| it.is_connected && it.age >= settle);
     let workers = settled.map(|it| (it.site.as_str(), it.app.as_str()));
     let to = choose_standby(lease, changes, workers, poll.sites, poll.at)?;
     let command = steps::send(lease, to.to_owned(), LeaseCause::Failover, 0);

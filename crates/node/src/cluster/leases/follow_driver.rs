@@ -31,7 +31,8 @@ const ANSWER_WAIT: Duration = Duration::from_secs(1);
 const PRESENCE: Survey<(), BTreeMap<u32, Vec<Sighting>>> = Survey {
     call: NodeCall::json(Service::WorkerPresence),
     answer: |node, ()| {
-        let hubs = node.open_hub_list().into_iter().map(|hub| (hub.id().0, hub.links.presence.sightings()));
+        let hubs =
+            node.open_hub_list().into_iter().map(|hub| (hub.id().0, hub.links.presence.observations()));
         hubs.filter(|(_, sightings)| !sightings.is_empty()).collect()
     },
 };
@@ -71,7 +72,7 @@ async fn poll_once(node: &Node, watches: &mut BTreeMap<u32, OwnerWatch>) {
     let layout = node.catalog.cached();
     let sites = node.seen(&layout).eligible();
     let (now, at) = (node.platform.clock.monotonic(), timestamp(node.clock().wall()));
-    let common = Poll { sightings: &[], sites: &sites, timeout: node.config.lease.silence_max, now, at };
+    let common = Poll { observations: &[], sites: &sites, timeout: node.config.lease.silence_max, now, at };
     let (mut before, mut steps) = (std::mem::take(watches), Vec::new());
     for lease in &leases {
         let watch = watches.entry(lease.hub).or_insert(before.remove(&lease.hub).unwrap_or_default());
@@ -84,10 +85,10 @@ async fn poll_once(node: &Node, watches: &mut BTreeMap<u32, OwnerWatch>) {
         let of_hub = answers.values().flatten().filter_map(|hubs| hubs.get(&lease.hub));
         let sightings: Vec<Sighting> = of_hub.flatten().cloned().collect();
         let timeout = lease.policy.silence_max().unwrap_or(common.timeout);
-        let finding = watch.observe(lease, &Poll { sightings: &sightings, timeout, ..common });
+        let finding = watch.observe(lease, &Poll { observations: &sightings, timeout, ..common });
         steps.push(async move {
             if let Err(why) =
-                act(node, lease, finding, &Poll { sightings: &sightings, timeout, ..common }).await
+                act(node, lease, finding, &Poll { observations: &sightings, timeout, ..common }).await
             {
                 tracing::debug!(hub = lease.hub, %why, "cannot update a lease from its workers");
             }
@@ -101,7 +102,7 @@ async fn act(node: &Node, lease: &Lease, finding: Finding, poll: &Poll<'_>) -> R
     match finding {
         Finding::Record(note) => drop(node.change_lease(Command::NoteWorker(note)).await?),
         // The receipts are read only if nothing but the flap budget could hold the hub.
-        Finding::Deserted if fail_over(lease, &[], poll).is_ok() => {
+        Finding::NoWorkers if fail_over(lease, &[], poll).is_ok() => {
             let (current, changes) = node.catalog().lease_and_changes(HubId(lease.hub)).await?;
             if current == *lease
                 && let Ok(command) = fail_over(lease, &changes, poll)
@@ -118,7 +119,7 @@ async fn act(node: &Node, lease: &Lease, finding: Finding, poll: &Poll<'_>) -> R
                 );
             }
         }
-        Finding::Deserted | Finding::Steady => {}
+        Finding::NoWorkers | Finding::Steady => {}
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use engine::catalog::{Lease, LeaseCause};
 use engine::id::PartitionId;
 use engine::time::Timestamp;
 use partition::clock::timestamp;
-use runtime::observe::metrics::LeaseSeen;
+use runtime::observe::metrics::LeaseGauges;
 
 use crate::{Hub, Node};
 
@@ -18,8 +18,9 @@ impl Node {
     /// Sets the gauges of leases.
     pub(crate) fn measure_leases(&self) {
         let layout = self.catalog.cached();
-        let (heard, me) = (self.peer_handler.connected(), self.gateway().me());
-        let silent = layout.nodes.iter().filter(|node| node.id != me && !heard.contains(&node.id)).count();
+        let (reachable, me) = (self.peer_handler.connected(), self.gateway().me());
+        let silent =
+            layout.nodes.iter().filter(|node| node.id != me && !reachable.contains(&node.id)).count();
         self.metrics.leases.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
         let sites = layout.nodes.iter().map(|node| node.site.clone());
         let sites: BTreeSet<String> = sites.chain([self.gateway().site().to_owned()]).collect();
@@ -29,17 +30,17 @@ impl Node {
             let lease = hub.lease().borrow().clone().filter(|_| self.gateway().serves());
             let seen = lease.map(|lease| seen(hub, &lease, (&sites, now)));
             // For example after a start without quorum, when leaderless partitions matter most.
-            let unheard =
-                || LeaseSeen { hub: hub.name().to_owned(), is_unheard: true, ..LeaseSeen::default() };
+            let unknown =
+                || LeaseGauges { hub: hub.name().to_owned(), is_stale: true, ..LeaseGauges::default() };
             let is_led = |id: &PartitionId| hub.route(*id).is_some_and(|route| route.is_led());
             let leaderless = hub.partition_ids().filter(|id| !is_led(id)).count() as u64;
-            LeaseSeen { leaderless, ..seen.unwrap_or_else(unheard) }
+            LeaseGauges { leaderless, ..seen.unwrap_or_else(unknown) }
         };
         self.metrics.leases.show(&self.open_hub_list().iter().map(see).collect::<Vec<_>>());
     }
 }
 
-fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) -> LeaseSeen {
+fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) -> LeaseGauges {
     let partitions = || hub.partition_ids();
     let is_led_here = |id: PartitionId| hub.route(id).is_some_and(|route| route.at_home(|_| ()).is_some());
     let count = |is: &dyn Fn(PartitionId) -> bool| {
@@ -47,17 +48,17 @@ fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) 
     };
     let since = |then: Timestamp| now.since(then).as_secs();
     let unowned = unowned_since(lease);
-    let says_who = is_led_here(PartitionId(0));
+    let reports_owner = is_led_here(PartitionId(0));
     let sites = sites.iter().chain([&lease.owner]).collect::<BTreeSet<_>>();
     let work = sites.iter().map(|site| (String::clone(site), hub.dispatch().open_at(site)));
     let work = work.map(|(site, open)| (site, [open.turns, open.activities, open.batches])).collect();
-    LeaseSeen {
+    LeaseGauges {
         app: lease.app.clone(),
         work,
         hub: hub.name().to_owned(),
         sites: sites
             .into_iter()
-            .filter(|_| says_who)
+            .filter(|_| reports_owner)
             .map(|site| (site.clone(), *site == lease.owner && unowned.is_none()))
             .collect(),
         epoch: lease.epoch,
@@ -66,7 +67,7 @@ fn seen(hub: &Hub, lease: &Lease, (sites, now): (&BTreeSet<String>, Timestamp)) 
         behind: count(&|id| {
             is_led_here(id) && hub.dispatch().lease_epoch(id).is_some_and(|epoch| epoch.0 < lease.given().0)
         }),
-        ..LeaseSeen::default()
+        ..LeaseGauges::default()
     }
 }
 

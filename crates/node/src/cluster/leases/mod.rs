@@ -38,23 +38,23 @@ use crate::Node;
 use crate::layout::Layout;
 
 /// The time between passes when no change is announced.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval on the node that advances a move, and on all nodes while a move is due.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const MOVE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Runs lease passes. Never returns.
 pub(crate) async fn run(node: Arc<Node>, task: Task) {
     let (mut watch, mut pauses) = (Watch::default(), Pauses::new());
-    let mut is_news = true;
+    let mut has_changed = true;
     loop {
-        let looked = node.look_at_leases(&mut watch, &mut pauses, is_news).await;
-        node.catalog.report_attempt(&task, &looked);
-        let pause = match &looked {
-            Ok(()) if node.catalog().is_leader() && node.moves_any(watch.leases()) => LOOK_AGAIN,
-            Ok(()) if watch.is_left(node.platform.clock.monotonic()) => LOOK_AGAIN,
-            Ok(()) | Err(_) => LOOK_EVERY,
+        let checked = node.poll_leases(&mut watch, &mut pauses, has_changed).await;
+        node.catalog.report_attempt(&task, &checked);
+        let pause = match &checked {
+            Ok(()) if node.catalog().is_leader() && node.moves_any(watch.leases()) => MOVE_POLL_INTERVAL,
+            Ok(()) if watch.is_left(node.platform.clock.monotonic()) => MOVE_POLL_INTERVAL,
+            Ok(()) | Err(_) => POLL_INTERVAL,
         };
-        let told = tokio::time::timeout(pause, node.peer_handler.leases_moved.notified()).await;
-        is_news = told.is_ok() || looked.is_err();
+        let notified = tokio::time::timeout(pause, node.peer_handler.leases_moved.notified()).await;
+        has_changed = notified.is_ok() || checked.is_err();
     }
 }
 
@@ -78,39 +78,39 @@ pub(crate) fn alone(id: NodeId, site: &str) -> NodeView {
 }
 
 impl Node {
-    /// One pass. While all nodes are up and no lease is moving, it queries the catalog only if `is_news`. The
+    /// One pass. While all nodes are up and no lease is moving, it queries the catalog only if `has_changed`. The
     /// reconciler sets that at least every two seconds.
-    async fn look_at_leases(
+    async fn poll_leases(
         &self,
         watch: &mut Watch,
         pauses: &mut Pauses,
-        is_news: bool,
+        has_changed: bool,
     ) -> Result<(), Unavailable> {
         let mut layout = self.catalog.cached();
         if !self.is_one_of_several() {
             let alone = alone(self.gateway().me(), self.gateway().site());
             layout = Arc::new(Layout { nodes: vec![alone], ..Layout::default() });
         }
-        self.tell_heard();
+        self.report_connectivity();
         let (connected, left) = self.peer_handler.there();
-        let is_there = |node: &NodeView| node.id == self.gateway().me() || connected.contains(&node.id);
+        let is_reachable = |node: &NodeView| node.id == self.gateway().me() || connected.contains(&node.id);
         let is_settled = |lease: &Lease| lease.moving.is_none() && lease.unowned_since.is_none();
         let is_calm = self.is_one_of_several()
             && left.is_empty()
-            && layout.nodes.iter().all(is_there)
+            && layout.nodes.iter().all(is_reachable)
             && watch.leases().iter().all(is_settled);
-        watch.look(&self.seen(&layout), self.platform.clock.monotonic());
-        let leases = if is_news || !is_calm {
+        watch.observe(&self.seen(&layout), self.platform.clock.monotonic());
+        let leases = if has_changed || !is_calm {
             self.catalog.unless_older(self.catalog.leases()).await?
         } else {
             watch.leases().to_vec()
         };
         // The query may have waited for a quorum, which includes nodes that were unresponsive before.
         let (seen, now) = (self.seen(&layout), self.platform.clock.monotonic());
-        watch.look(&seen, now);
-        if watch.heard(leases, now) {
-            self.tell_owners(watch.leases());
-            self.tell_unsettled().await;
+        watch.observe(&seen, now);
+        if watch.on_leases(leases, now) {
+            self.report_owners(watch.leases());
+            self.report_unknown_writes().await;
         }
         let leases = watch.leases().to_vec();
         self.hand_over_misplaced(watch.leaders(), (&layout, &seen), &leases);
@@ -134,9 +134,9 @@ impl Node {
     }
 
     /// Passes each hub's owner to the local replicas, and its policy to dispatch.
-    fn tell_owners(&self, leases: &[Lease]) {
+    fn report_owners(&self, leases: &[Lease]) {
         let leases: BTreeMap<HubId, &Lease> = leases.iter().map(|lease| (HubId(lease.hub), lease)).collect();
-        let _gathering = BatchGuard::begin();
+        let _batch = BatchGuard::begin();
         for (replica_handle, address) in self.registry.all() {
             if let Some(lease) = leases.get(&replica_handle.hub) {
                 address.send(Event::OwnedBy(Owner::from(*lease)));

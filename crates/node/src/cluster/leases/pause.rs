@@ -34,10 +34,10 @@ impl Pause {
             let (hub, longest, clock) = (Arc::clone(hub), Arc::clone(&longest), Arc::clone(clock));
             readers.spawn(async move {
                 loop {
-                    let asked = clock.monotonic();
+                    let sent_at = clock.monotonic();
                     // A failed read counts as waiting time too.
                     drop(hub.query(partition, query::Meta).await);
-                    let waited = u64::try_from((clock.monotonic() - asked).as_millis()).unwrap_or(u64::MAX);
+                    let waited = u64::try_from((clock.monotonic() - sent_at).as_millis()).unwrap_or(u64::MAX);
                     longest.fetch_max(waited, Ordering::Relaxed);
                     tokio::time::sleep(READ_EVERY).await;
                 }

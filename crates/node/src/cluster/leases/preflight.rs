@@ -56,18 +56,19 @@ pub struct Preflight {
 
 impl Node {
     /// Runs the preflight on all partitions of a hub.
-    pub async fn prospect(&self, hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
+    pub async fn handover_preflight(&self, hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
         let until = self.clock().monotonic() + AGAIN_WITHIN;
-        let mut prospect = ask_all(hub, layout, to).await;
+        let mut preflight = ask_all(hub, layout, to).await;
         for _ in 0..AGAIN.0 {
-            if (prospect.untaken.is_empty() && prospect.silent.is_empty()) || self.clock().monotonic() > until
+            if (preflight.untaken.is_empty() && preflight.silent.is_empty())
+                || self.clock().monotonic() > until
             {
                 break;
             }
             tokio::time::sleep(AGAIN.1).await;
-            prospect = ask_all(hub, layout, to).await;
+            preflight = ask_all(hub, layout, to).await;
         }
-        prospect
+        preflight
     }
 
     /// The first of these sites at which a hub has workers of an app, else the first of all.
@@ -76,36 +77,36 @@ impl Node {
     pub async fn first_with_workers(&self, hub: &Hub, sites: &[String], app: &str) -> Option<String> {
         let mut found: BTreeSet<String> = BTreeSet::new();
         if sites.len() > 1 {
-            let asked = async {
-                self.ask_for_workers(hub, sites, app, &mut found).await;
+            let pending = async {
+                self.query_worker_sites(hub, sites, app, &mut found).await;
                 if found.is_empty() {
                     tokio::time::sleep(WORKERS_AGAIN).await;
-                    self.ask_for_workers(hub, sites, app, &mut found).await;
+                    self.query_worker_sites(hub, sites, app, &mut found).await;
                 }
             };
             // On timeout, use the responses received so far.
-            let _late = tokio::time::timeout(WORKERS_WAIT, asked).await;
+            let _late = tokio::time::timeout(WORKERS_WAIT, pending).await;
         }
         sites.iter().find(|site| found.contains(site.as_str())).or(sites.first()).cloned()
     }
 
     /// Adds the sites at which a leader sees workers, until the first of them is among these.
-    async fn ask_for_workers(&self, hub: &Hub, sites: &[String], app: &str, found: &mut BTreeSet<String>) {
+    async fn query_worker_sites(&self, hub: &Hub, sites: &[String], app: &str, found: &mut BTreeSet<String>) {
         // Partitions on one node see the same workers. Leaderless partitions are skipped.
         let leaders: BTreeMap<NodeId, PartitionId> = hub
             .partition_ids()
             .filter_map(|partition| Some((self.leader_of((hub.id(), partition))?, partition)))
             .collect();
-        let mut asked = FuturesUnordered::new();
+        let mut requests = FuturesUnordered::new();
         for partition in leaders.into_values() {
             for site in sites {
-                let fitness =
+                let coverage =
                     WorkerCoverage { site: site.clone(), app: app.to_owned(), ..WorkerCoverage::default() };
                 self.metrics.leases.messages.inc();
-                asked.push(hub.query(partition, query::Fitness(fitness)));
+                requests.push(hub.query(partition, query::Fitness(coverage)));
             }
         }
-        while let Some(answer) = asked.next().await {
+        while let Some(answer) = requests.next().await {
             if let Ok(WorkerCoverage { site, has_workers: true, .. }) = answer {
                 let is_first = sites.first() == Some(&site);
                 found.insert(site);
@@ -118,39 +119,39 @@ impl Node {
 }
 
 async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
-    let mut asked = JoinSet::new();
+    let mut requests = JoinSet::new();
     for partition in hub.partition_ids() {
-        let fitness = WorkerCoverage {
+        let coverage = WorkerCoverage {
             site: to.site.to_owned(),
             app: to.app.to_owned(),
             replicas: replicas_at(layout, (hub, partition), to.site),
             ..WorkerCoverage::default()
         };
         let hub = Arc::clone(hub);
-        asked.spawn(async move { (partition, ask(&hub, partition, fitness, PAGES_MAX).await) });
+        requests.spawn(async move { (partition, ask(&hub, partition, coverage, PAGES_MAX).await) });
     }
-    let mut prospect = Preflight::default();
-    while let Some(Ok((partition, answer))) = asked.join_next().await {
-        let Some((fitness, is_partial)) = answer else {
-            prospect.silent.insert(partition);
+    let mut preflight = Preflight::default();
+    while let Some(Ok((partition, answer))) = requests.join_next().await {
+        let Some((coverage, is_partial)) = answer else {
+            preflight.silent.insert(partition);
             continue;
         };
-        prospect.untaken.extend(fitness.needed);
-        prospect.has_workers |= fitness.has_workers;
-        prospect.activities += fitness.activities;
-        prospect.behind = prospect.behind.max(fitness.behind.unwrap_or(0));
-        prospect.partial.extend(is_partial.then_some(partition));
+        preflight.untaken.extend(coverage.needed);
+        preflight.has_workers |= coverage.has_workers;
+        preflight.activities += coverage.activities;
+        preflight.behind = preflight.behind.max(coverage.behind.unwrap_or(0));
+        preflight.partial.extend(is_partial.then_some(partition));
     }
-    prospect
+    preflight
 }
 
 /// Whether another owner's workers take all work of these partitions, however many instances are open.
 pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to: Party<'_>) -> bool {
     for partition in partitions {
-        let fitness =
+        let coverage =
             WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
-        let answer = tokio::time::timeout(ALL_WAIT, ask(hub, *partition, fitness, usize::MAX)).await;
-        if !matches!(answer, Ok(Some((fitness, _))) if fitness.needed.is_empty()) {
+        let answer = tokio::time::timeout(ALL_WAIT, ask(hub, *partition, coverage, usize::MAX)).await;
+        if !matches!(answer, Ok(Some((coverage, _))) if coverage.needed.is_empty()) {
             return false;
         }
     }
@@ -159,18 +160,18 @@ pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to:
 
 /// The work that another owner's workers would not take, from one page of each partition's open instances.
 pub(crate) async fn sample_untaken(hub: &Hub, to: Party<'_>) -> Vec<Needed> {
-    let fitness =
+    let coverage =
         WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
-    let asked = hub.partition_ids().map(|partition| ask(hub, partition, fitness.clone(), 1));
-    let answers = futures_util::future::join_all(asked).await.into_iter().flatten();
+    let requests = hub.partition_ids().map(|partition| ask(hub, partition, coverage.clone(), 1));
+    let answers = futures_util::future::join_all(requests).await.into_iter().flatten();
     answers.filter(|(found, _)| found.has_workers).flat_map(|(found, _)| found.needed).collect()
 }
 
 pub(super) fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId), site: &str) -> Vec<u64> {
     let placement = layout.placement(hub.id(), partition);
     let replicas = placement.map(|placement| &placement.replicas[..]).unwrap_or_default();
-    let is_there = |node| layout.node(node).is_some_and(|node| node.site == site);
-    replicas.iter().filter(|replica| is_there(replica.node)).map(|replica| replica.replica).collect()
+    let is_at_site = |node| layout.node(node).is_some_and(|node| node.site == site);
+    replicas.iter().filter(|replica| is_at_site(replica.node)).map(|replica| replica.replica).collect()
 }
 
 /// Checks one partition against its open orchestrations, and returns whether some were left unscanned. `None` if it
@@ -178,7 +179,7 @@ pub(super) fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId)
 async fn ask(
     hub: &Hub,
     partition: PartitionId,
-    mut fitness: WorkerCoverage,
+    mut coverage: WorkerCoverage,
     pages_max: usize,
 ) -> Option<(WorkerCoverage, bool)> {
     let (mut open, mut after) = (BTreeSet::new(), None);
@@ -196,9 +197,9 @@ async fn ask(
             break;
         }
     }
-    fitness.needed = open.into_iter().collect();
-    let fitness = in_time(hub.query(partition, query::Fitness(fitness))).await?;
-    Some((fitness, after.is_some()))
+    coverage.needed = open.into_iter().collect();
+    let coverage = in_time(hub.query(partition, query::Fitness(coverage))).await?;
+    Some((coverage, after.is_some()))
 }
 
 async fn in_time<T>(answer: impl Future<Output = Result<T, Unavailable>>) -> Option<T> {

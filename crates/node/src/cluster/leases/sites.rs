@@ -20,11 +20,15 @@ pub struct SiteView<'a> {
 
 impl<'a> SiteView<'a> {
     /// Takes all nodes, the reachable ones, and those that have announced a shutdown.
-    pub fn new(nodes: &'a [NodeView], heard: impl Iterator<Item = NodeId>, left: &BTreeSet<NodeId>) -> Self {
-        let heard: BTreeSet<NodeId> = heard.filter(|node| !left.contains(node)).collect();
+    pub fn new(
+        nodes: &'a [NodeView],
+        reachable: impl Iterator<Item = NodeId>,
+        left: &BTreeSet<NodeId>,
+    ) -> Self {
+        let reachable: BTreeSet<NodeId> = reachable.filter(|node| !left.contains(node)).collect();
         let mut there: BTreeMap<&str, Vec<&NodeView>> = BTreeMap::new();
         let nodes = || nodes.iter().filter(|node| !node.witness);
-        for node in nodes().filter(|node| heard.contains(&node.id)) {
+        for node in nodes().filter(|node| reachable.contains(&node.id)) {
             there.entry(&node.site).or_default().push(node);
         }
         let stays = |site: &str| nodes().any(|node| node.site == site && !left.contains(&node.id));
@@ -58,7 +62,7 @@ pub struct SiteLiveness {
 
 impl SiteLiveness {
     /// Records whether these sites are live at `now`.
-    pub fn look<'a>(&mut self, seen: &SiteView<'_>, sites: impl Iterator<Item = &'a str>, now: Duration) {
+    pub fn observe<'a>(&mut self, seen: &SiteView<'_>, sites: impl Iterator<Item = &'a str>, now: Duration) {
         let silent: BTreeSet<&str> = sites.filter(|site| !seen.there.contains_key(site)).collect();
         self.since.retain(|site, _| silent.contains(site.as_str()));
         for site in silent {
@@ -72,10 +76,10 @@ impl SiteLiveness {
         self.since.get(site).copied()
     }
 
-    /// Whether a tracked site shut down within `lately`.
-    pub(super) fn has_left(&self, now: Duration, lately: Duration) -> bool {
+    /// Whether a tracked site shut down within `window`.
+    pub(super) fn has_left(&self, now: Duration, window: Duration) -> bool {
         let mut left = self.left.iter().filter_map(|site| self.since.get(site));
-        left.any(|since| *since + lately > now)
+        left.any(|since| *since + window > now)
     }
 
     /// Whether a site has shut down, or has been unresponsive for `silence_max`.
@@ -109,28 +113,28 @@ pub(in super::super) mod tests {
         }
     }
 
-    fn seen<'a>(nodes: &'a [NodeView], heard: &[u64], left: &[u64]) -> SiteView<'a> {
+    fn seen<'a>(nodes: &'a [NodeView], reachable: &[u64], left: &[u64]) -> SiteView<'a> {
         let left = left.iter().copied().map(NodeId).collect();
-        SiteView::new(nodes, heard.iter().copied().map(NodeId), &left)
+        SiteView::new(nodes, reachable.iter().copied().map(NodeId), &left)
     }
 
     #[test]
     fn site_is_down_after_the_failure_timeout_or_when_its_last_node_shuts_down() {
         let nodes = [node(1, "west"), node(2, "west"), node(3, "east")];
         let second = Duration::from_secs;
-        let mut silence = SiteLiveness::default();
-        let mut look = |heard: &[u64], left: &[u64], now: u64| {
-            silence.look(&seen(&nodes, heard, left), ["west"].into_iter(), second(now));
-            silence.is_gone("west", second(now), second(10))
+        let mut liveness = SiteLiveness::default();
+        let mut check = |reachable: &[u64], left: &[u64], now: u64| {
+            liveness.observe(&seen(&nodes, reachable, left), ["west"].into_iter(), second(now));
+            liveness.is_gone("west", second(now), second(10))
         };
-        assert!(!look(&[2, 3], &[], 0), "one of its nodes is heard");
-        assert!(!look(&[3], &[], 5));
-        assert!(!look(&[3], &[], 14));
-        assert!(look(&[3], &[], 15), "nobody has heard it for ten seconds");
-        assert!(!look(&[1, 3], &[], 16), "it is back");
-        assert!(!look(&[1, 3], &[2], 17), "one of its nodes stays");
-        assert!(!look(&[3], &[2], 18), "one has left, the other is silent");
-        assert!(look(&[1, 3], &[1, 2], 19), "the last one leaves");
+        assert!(!check(&[2, 3], &[], 0), "one of its nodes is reachable");
+        assert!(!check(&[3], &[], 5));
+        assert!(!check(&[3], &[], 14));
+        assert!(check(&[3], &[], 15), "unreachable for ten seconds");
+        assert!(!check(&[1, 3], &[], 16), "it is back");
+        assert!(!check(&[1, 3], &[2], 17), "one of its nodes stays");
+        assert!(!check(&[3], &[2], 18), "one has left, the other is unresponsive");
+        assert!(check(&[1, 3], &[1, 2], 19), "the last one leaves");
     }
 
     #[test]
@@ -142,11 +146,11 @@ pub(in super::super) mod tests {
     #[test]
     fn site_without_nodes_counts_as_unresponsive() {
         let nodes = [node(1, "west")];
-        let mut silence = SiteLiveness::default();
+        let mut liveness = SiteLiveness::default();
         for (now, is_gone) in [(0, false), (10, true)] {
             let now = Duration::from_secs(now);
-            silence.look(&seen(&nodes, &[1], &[]), ["old-name"].into_iter(), now);
-            assert_eq!(silence.is_gone("old-name", now, Duration::from_secs(10)), is_gone);
+            liveness.observe(&seen(&nodes, &[1], &[]), ["old-name"].into_iter(), now);
+            assert_eq!(liveness.is_gone("old-name", now, Duration::from_secs(10)), is_gone);
         }
     }
 }

@@ -44,7 +44,7 @@ impl Node {
     }
 
     /// `None` if the hub does not exist.
-    pub async fn sight_of_lease(&self, hub: &str) -> Result<Option<LeaseStatus>, Unavailable> {
+    pub async fn read_lease_status(&self, hub: &str) -> Result<Option<LeaseStatus>, Unavailable> {
         let (layout, leases) = (self.layout().await?, self.catalog.leases().await?);
         let id = layout.hubs.iter().find(|view| view.name == hub).map(|view| view.id.0);
         let drained = drained(&layout, &leases);

@@ -18,16 +18,16 @@ use super::sites::{SiteLiveness, SiteView};
 use crate::layout::Layout;
 
 /// How often unchanged owners are resent to the replicas.
-const TELL_EVERY: Duration = Duration::from_secs(2);
+const RESEND_INTERVAL: Duration = Duration::from_secs(2);
 /// How long to wait for leaders to move to the target site before raising the epoch wherever they are.
 const LEADERS_WAIT: Duration = Duration::from_secs(1);
 /// How long to wait for elections before concluding that no site can take a hub.
-const HEIR_WAIT: Duration = Duration::from_millis(1_500);
+const FAILOVER_TARGET_WAIT: Duration = Duration::from_millis(1_500);
 /// The actor recorded for automatic changes.
 pub const BY: &str = "outlast";
 
 /// What a node knows of a hub and its cluster at one moment.
-pub struct Known<'a> {
+pub struct HubFacts<'a> {
     /// The hub whose lease is decided.
     pub hub: HubId,
     /// How many partitions it has.
@@ -47,12 +47,12 @@ pub struct Known<'a> {
 pub struct Watch {
     silence: SiteLiveness,
     leases: Vec<Lease>,
-    told_at: Option<Duration>,
+    sent_at: Option<Duration>,
     leaders: Leaders,
     /// The epoch and start time of each move that this node advances.
     carried: BTreeMap<HubId, (u64, Duration)>,
     /// Since when a hub's owner or target site has been down with no eligible alternative.
-    heirless: BTreeMap<HubId, Duration>,
+    no_target_since: BTreeMap<HubId, Duration>,
 }
 
 /// The next step for a lease.
@@ -63,7 +63,7 @@ pub enum Step {
     /// Start a move to this site.
     Move(String, LeaseCause),
     /// Continue the move: raise every partition to its epoch, then grant the lease.
-    Carry,
+    Advance,
     /// Record that the owner's site is down with no eligible alternative, or that it is back.
     Note {
         /// False if the site is back.
@@ -71,14 +71,14 @@ pub enum Step {
     },
 }
 
-/// `is_gone` tells whether a site is down. `heir` returns the best site other than the given one.
+/// `is_gone` tells whether a site is down. `successor` returns the best site other than the given one.
 fn next_step(
     lease: &Lease,
     at: Timestamp,
     is_gone: impl Fn(&str) -> bool,
-    heir: impl Fn(&str) -> Option<String>,
+    successor: impl Fn(&str) -> Option<String>,
 ) -> Step {
-    let fail_over = |from: &str| heir(from).map(|to| Step::Move(to, LeaseCause::Failover));
+    let fail_over = |from: &str| successor(from).map(|to| Step::Move(to, LeaseCause::Failover));
     let is_noted = lease.unowned_since.is_some();
     match &lease.moving {
         // An implicit lease would change with the first node's site, so record it.
@@ -87,18 +87,18 @@ fn next_step(
         }
         None if is_gone(&lease.owner) => {
             let stays = if is_noted { Step::Rest } else { Step::Note { is_gone: true } };
-            let goes = if lease.policy.fails_over(at) { fail_over(&lease.owner) } else { None };
-            goes.unwrap_or(stays)
+            let next_step = if lease.policy.fails_over(at) { fail_over(&lease.owner) } else { None };
+            next_step.unwrap_or(stays)
         }
         None if is_noted => Step::Note { is_gone: false },
         None => Step::Rest,
-        Some(moving) if is_gone(&moving.to) => fail_over(&moving.to).unwrap_or(Step::Carry),
+        Some(moving) if is_gone(&moving.to) => fail_over(&moving.to).unwrap_or(Step::Advance),
         Some(moving) => {
             let is_over = moving.expires.is_some_and(|expires| Timestamp::from(expires) <= at);
             if is_over && lease.is_leaving() && !is_gone(&lease.owner) {
                 Step::Move(lease.owner.clone(), LeaseCause::Expired)
             } else {
-                Step::Carry
+                Step::Advance
             }
         }
     }
@@ -106,19 +106,20 @@ fn next_step(
 
 impl Watch {
     /// Records which sites are live.
-    pub fn look(&mut self, seen: &SiteView<'_>, now: Duration) {
+    pub fn observe(&mut self, seen: &SiteView<'_>, now: Duration) {
         let sites = self.leases.iter().flat_map(|lease| [lease.owner.as_str(), lease.given().1.site]);
-        self.silence.look(seen, sites, now);
+        self.silence.observe(seen, sites, now);
     }
 
     /// Records the catalog's leases, and returns whether to send them to the local replicas.
-    pub fn heard(&mut self, leases: Vec<Lease>, now: Duration) -> bool {
-        let tells = leases != self.leases || self.told_at.is_none_or(|at| at + TELL_EVERY <= now);
-        if tells {
-            self.told_at = Some(now);
+    pub fn on_leases(&mut self, leases: Vec<Lease>, now: Duration) -> bool {
+        let should_announce =
+            leases != self.leases || self.sent_at.is_none_or(|at| at + RESEND_INTERVAL <= now);
+        if should_announce {
+            self.sent_at = Some(now);
         }
         self.leases = leases;
-        tells
+        should_announce
     }
 
     /// The leases last read from the catalog.
@@ -133,7 +134,7 @@ impl Watch {
 
     /// Whether an owner has just shut down. Its hubs can fail over as soon as their partitions have leaders.
     pub fn is_left(&self, now: Duration) -> bool {
-        self.silence.has_left(now, HEIR_WAIT)
+        self.silence.has_left(now, FAILOVER_TARGET_WAIT)
     }
 
     /// The leader balancer's state.
@@ -145,29 +146,30 @@ impl Watch {
     pub fn next(
         &mut self,
         lease: &Lease,
-        known: &Known<'_>,
+        known: &HubFacts<'_>,
         (now, at): (Duration, Timestamp),
         silence_max: Duration,
     ) -> Step {
         let silence_max = lease.policy.silence_max().unwrap_or(silence_max);
         let is_gone = |site: &str| self.silence.is_gone(site, now, silence_max);
         // Some partitions may have lost their quorum with the site. The others must not wait forever.
-        let since = self.heirless.get(&known.hub);
+        let since = self.no_target_since.get(&known.hub);
         let has_waited =
-            lease.unowned_since.is_some() || since.is_some_and(|since| *since + HEIR_WAIT <= now);
-        let led = if has_waited { Led::Some } else { Led::All };
-        let heir = |from: &str| known.heir(from, &lease.policy, led);
-        let step = next_step(lease, at, is_gone, heir);
+            lease.unowned_since.is_some() || since.is_some_and(|since| *since + FAILOVER_TARGET_WAIT <= now);
+        let led = if has_waited { LeadersRequired::Some } else { LeadersRequired::All };
+        let successor = |from: &str| known.failover_target(from, &lease.policy, led);
+        let step = next_step(lease, at, is_gone, successor);
         let stays = step == Step::Note { is_gone: true };
-        let goes_nowhere = step == Step::Carry && lease.moving.as_ref().is_some_and(|it| is_gone(&it.to));
+        let goes_nowhere = step == Step::Advance && lease.moving.as_ref().is_some_and(|it| is_gone(&it.to));
         if !stays && !goes_nowhere {
-            self.heirless.remove(&known.hub);
-        } else if *self.heirless.entry(known.hub).or_insert(now) + HEIR_WAIT > now && stays {
+            self.no_target_since.remove(&known.hub);
+        } else if *self.no_target_since.entry(known.hub).or_insert(now) + FAILOVER_TARGET_WAIT > now && stays
+        {
             return Step::Rest;
         }
         match (&step, &lease.moving) {
             (Step::Rest, _) => drop(self.carried.remove(&known.hub)),
-            (Step::Carry, Some(moving)) => {
+            (Step::Advance, Some(moving)) => {
                 let since = self.carried.entry(known.hub).or_insert((moving.epoch, now));
                 if since.0 != moving.epoch {
                     *since = (moving.epoch, now);
@@ -176,39 +178,39 @@ impl Watch {
                     return Step::Rest;
                 }
             }
-            (Step::Move(..) | Step::Carry | Step::Note { .. }, _) => {}
+            (Step::Move(..) | Step::Advance | Step::Note { .. }, _) => {}
         }
         step
     }
 }
 
-impl std::fmt::Debug for Known<'_> {
+impl std::fmt::Debug for HubFacts<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Known").field("hub", &self.hub).finish_non_exhaustive()
+        f.debug_struct("HubFacts").field("hub", &self.hub).finish_non_exhaustive()
     }
 }
 
 /// How many partitions need a leader before a hub can fail over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Led {
+enum LeadersRequired {
     All,
     Some,
 }
 
-impl Known<'_> {
+impl HubFacts<'_> {
     fn all(&self) -> impl Iterator<Item = PartitionId> {
         (0..self.partitions).map(PartitionId)
     }
 
     /// The best site except `but`: by known workers, then preference, then number of replicas. `None` while too few
     /// partitions have a leader.
-    fn heir(&self, but: &str, policy: &LeasePolicy, led: Led) -> Option<String> {
+    fn failover_target(&self, but: &str, policy: &LeasePolicy, led: LeadersRequired) -> Option<String> {
         let is_led = |partition| (self.leader_of)(partition).is_some();
-        let goes_on = match led {
-            Led::All => self.all().all(is_led),
-            Led::Some => self.all().any(is_led),
+        let continues = match led {
+            LeadersRequired::All => self.all().all(is_led),
+            LeadersRequired::Some => self.all().any(is_led),
         };
-        if !goes_on {
+        if !continues {
             return None;
         }
         let worth = |site: &&str| {
@@ -222,13 +224,13 @@ impl Known<'_> {
     }
 
     /// Every site to which a lease could fail over, the best first.
-    pub(super) fn heirs(&self, lease: &Lease) -> Vec<String> {
-        let (mut heirs, mut without) = (Vec::new(), lease.policy.clone());
-        while let Some(site) = self.heir(lease.given().1.site, &without, Led::Some) {
+    pub(super) fn failover_targets(&self, lease: &Lease) -> Vec<String> {
+        let (mut successors, mut without) = (Vec::new(), lease.policy.clone());
+        while let Some(site) = self.failover_target(lease.given().1.site, &without, LeadersRequired::Some) {
             without.drained.push(site.clone());
-            heirs.push(site);
+            successors.push(site);
         }
-        heirs
+        successors
     }
 
     /// Whether every partition that has a replica at a site is led there.
@@ -325,11 +327,16 @@ mod tests {
 
     /// The next step at second 10 if the `gone` sites are down. "east" is the best alternative, then "south".
     fn step(lease: &Lease, gone: &[&str]) -> Step {
-        let heir = |from: &str| {
+        let successor = |from: &str| {
             let there = ["east", "south"].into_iter().find(|site| *site != from && !gone.contains(site));
             there.map(str::to_owned)
         };
-        next_step(lease, Timestamp::ZERO.plus(Duration::from_secs(10)), |site| gone.contains(&site), heir)
+        next_step(
+            lease,
+            Timestamp::ZERO.plus(Duration::from_secs(10)),
+            |site| gone.contains(&site),
+            successor,
+        )
     }
 
     fn to(site: &str, cause: LeaseCause) -> Step {
@@ -343,7 +350,7 @@ mod tests {
         assert_eq!(step(&rests, &["east"]), Step::Rest);
         assert_eq!(step(&rests, &["west"]), to("east", LeaseCause::Failover));
         let all = ["west", "east", "south"];
-        assert_eq!(step(&rests, &all), Step::Note { is_gone: true }, "nobody could take it");
+        assert_eq!(step(&rests, &all), Step::Note { is_gone: true }, "no site could take it");
         let unowned = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..rests.clone() };
         assert_eq!(step(&unowned, &all), Step::Rest, "that is known");
         assert_eq!(step(&unowned, &["west"]), to("east", LeaseCause::Failover));
@@ -360,7 +367,7 @@ mod tests {
         let second = Duration::from_secs;
         let nodes = [node(1, "west"), node(2, "east")];
         let seen = SiteView::new(&nodes, [NodeId(2)].into_iter(), &BTreeSet::new());
-        let known = Known {
+        let known = HubFacts {
             hub: HubId(1),
             partitions: 2,
             layout: &Layout::default(),
@@ -369,34 +376,40 @@ mod tests {
             has_workers_at: &|_| true,
         };
         let mut watch = Watch::default();
-        watch.heard(vec![lease("west", None)], Duration::ZERO);
-        watch
-            .look(&SiteView::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()), Duration::ZERO);
-        watch.look(&seen, second(1));
+        watch.on_leases(vec![lease("west", None)], Duration::ZERO);
+        watch.observe(
+            &SiteView::new(&nodes, nodes.iter().map(|node| node.id), &BTreeSet::new()),
+            Duration::ZERO,
+        );
+        watch.observe(&seen, second(1));
         let noted = Lease { unowned_since: Some(Timestamp::ZERO.into()), ..lease("west", None) };
         let mut next =
             |lease: &Lease, now| watch.next(lease, &known, (now, Timestamp::ZERO.plus(now)), second(1));
-        assert_eq!(
-            next(&noted, second(3)),
-            to("east", LeaseCause::Failover),
-            "nobody could have it for long"
-        );
+        assert_eq!(next(&noted, second(3)), to("east", LeaseCause::Failover), "no site could keep it");
         let mut step = |now| next(&lease("west", None), now);
         assert_eq!(step(second(5)), Step::Rest, "the other partition may still be led");
-        assert_eq!(step(second(5) + HEIR_WAIT / 2), Step::Rest);
-        assert_eq!(step(second(5) + HEIR_WAIT), to("east", LeaseCause::Failover));
+        assert_eq!(step(second(5) + FAILOVER_TARGET_WAIT / 2), Step::Rest);
+        assert_eq!(step(second(5) + FAILOVER_TARGET_WAIT), to("east", LeaseCause::Failover));
         let mut step = |now| next(&lease("east", Some(("west", 100))), now);
-        assert_eq!(step(second(9)), Step::Carry);
-        assert_eq!(step(second(9) + HEIR_WAIT), to("east", LeaseCause::Failover), "it was on its way there");
+        assert_eq!(step(second(9)), Step::Advance);
+        assert_eq!(
+            step(second(9) + FAILOVER_TARGET_WAIT),
+            to("east", LeaseCause::Failover),
+            "it was moving there"
+        );
     }
 
     #[test]
     fn move_continues_until_it_ends_or_its_target_site_is_down() {
-        assert_eq!(step(&lease("west", Some(("east", 11))), &[]), Step::Carry);
-        assert_eq!(step(&lease("west", Some(("east", 11))), &["west"]), Step::Carry);
+        assert_eq!(step(&lease("west", Some(("east", 11))), &[]), Step::Advance);
+        assert_eq!(step(&lease("west", Some(("east", 11))), &["west"]), Step::Advance);
         assert_eq!(step(&lease("west", Some(("east", 10))), &[]), to("west", LeaseCause::Expired));
-        assert_eq!(step(&lease("west", Some(("east", 10))), &["west"]), Step::Carry, "there is no way back");
-        assert_eq!(step(&lease("west", Some(("west", 10))), &[]), Step::Carry, "it is on its way back");
+        assert_eq!(
+            step(&lease("west", Some(("east", 10))), &["west"]),
+            Step::Advance,
+            "there is no failback"
+        );
+        assert_eq!(step(&lease("west", Some(("west", 10))), &[]), Step::Advance, "failback is in progress");
         let gone = step(&lease("west", Some(("east", 11))), &["east"]);
         assert_eq!(gone, to("south", LeaseCause::Failover));
     }

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::{self, RecordUnknownWrites, UNSETTLED_MAX, UnknownWrite};
+use engine::catalog::{self, RecordUnknownWrites, UNKNOWN_WRITES_MAX, UnknownWrite};
 use engine::id::{InstanceId, NodeId};
 use engine::partition::command::Command;
 use partition::clock::timestamp;
@@ -16,7 +16,7 @@ use crate::queued;
 use crate::{Hub, Node};
 
 /// Older writes are unrelated to a change of owner that happens now.
-const KEPT_FOR: Duration = Duration::from_secs(15 * 60);
+const RETENTION: Duration = Duration::from_secs(15 * 60);
 
 /// The most recent such writes of one hub on this node.
 #[derive(Debug)]
@@ -31,13 +31,13 @@ struct Inner {
     /// The lease epoch in which the write began.
     epoch: u64,
     /// When the caller got the error, by the monotonic clock.
-    told: Duration,
+    failed_at: Duration,
     write: UnknownWrite,
 }
 
 /// A client write in flight: its operation and the epoch in which it began.
 #[derive(Debug, Clone, Copy)]
-pub struct Begun {
+pub struct InFlightWrite {
     verb: &'static str,
     epoch: u64,
 }
@@ -53,20 +53,20 @@ impl UnknownWrites {
     }
 
     /// Records a write whose outcome is unknown to its caller.
-    pub fn note(&self, Begun { verb, epoch }: Begun, instance: &InstanceId) {
+    pub fn note(&self, InFlightWrite { verb, epoch }: InFlightWrite, instance: &InstanceId) {
         let write = UnknownWrite {
             verb: verb.to_owned(),
             instance: instance.as_str().to_owned(),
             at: timestamp(self.clock.wall()).into(),
             node: self.node.0,
         };
-        self.keep([Inner { epoch, told: self.clock.monotonic(), write }]);
+        self.keep([Inner { epoch, failed_at: self.clock.monotonic(), write }]);
     }
 
     fn keep(&self, more: impl IntoIterator<Item = Inner>) {
         let mut kept = self.kept();
         kept.extend(more);
-        let too_many = kept.len().saturating_sub(UNSETTLED_MAX);
+        let too_many = kept.len().saturating_sub(UNKNOWN_WRITES_MAX);
         kept.drain(..too_many);
     }
 
@@ -74,7 +74,7 @@ impl UnknownWrites {
     fn take_ended(&self, epoch: u64) -> Vec<Inner> {
         let mut kept = self.kept();
         let now = self.clock.monotonic();
-        kept.retain(|kept| kept.told + KEPT_FOR > now);
+        kept.retain(|kept| kept.failed_at + RETENTION > now);
         let Some(oldest) = kept.iter().map(|kept| kept.epoch).min().filter(|oldest| *oldest < epoch) else {
             return Vec::new();
         };
@@ -84,19 +84,19 @@ impl UnknownWrites {
 
 impl Hub {
     /// Tracks a command while it is in flight. `None` if it is not a client write.
-    pub(crate) fn begun(&self, command: &Command) -> Option<Begun> {
+    pub(crate) fn begun(&self, command: &Command) -> Option<InFlightWrite> {
         let epoch = || self.links.lease.borrow().as_ref().map_or(0, |lease| lease.epoch);
-        queued::verb(command).map(|verb| Begun { verb, epoch: epoch() })
+        queued::verb(command).map(|verb| InFlightWrite { verb, epoch: epoch() })
     }
 }
 
 impl Node {
     /// Adds the writes of ended epochs to those epochs' receipts.
-    pub(super) async fn tell_unsettled(&self) {
+    pub(super) async fn report_unknown_writes(&self) {
         for hub in self.open_hub_list() {
             let Some(epoch) = hub.links.lease.borrow().as_ref().map(|lease| lease.epoch) else { continue };
             loop {
-                let ended = hub.unsettled().take_ended(epoch);
+                let ended = hub.unknown_writes().take_ended(epoch);
                 let Some(Inner { epoch, .. }) = ended.first() else { break };
                 let writes = ended.iter().map(|kept| kept.write.clone()).collect();
                 let command = RecordUnknownWrites { hub: hub.id().0, epoch: *epoch, writes };
@@ -107,7 +107,7 @@ impl Node {
                     Ok(_) => {}
                     Err(why) => {
                         tracing::debug!(hub = hub.name(), %why, "cannot record writes with unknown outcome; retrying");
-                        hub.unsettled().keep(ended);
+                        hub.unknown_writes().keep(ended);
                         break;
                     }
                 }
@@ -124,22 +124,23 @@ mod tests {
 
     #[test]
     fn the_newest_writes_are_kept_until_their_epoch_has_ended() {
-        let clock = Arc::new(SimClock::new(KEPT_FOR));
+        let clock = Arc::new(SimClock::new(RETENTION));
         let unsettled = UnknownWrites::new(NodeId(7), Arc::<SimClock>::clone(&clock));
         let instance = |number: usize| InstanceId::parse(&format!("order-{number}")).expect("an id");
-        for number in 0..UNSETTLED_MAX + 1 {
-            unsettled.note(Begun { verb: "start", epoch: 1 + u64::from(number > 1) }, &instance(number));
+        for number in 0..UNKNOWN_WRITES_MAX + 1 {
+            unsettled
+                .note(InFlightWrite { verb: "start", epoch: 1 + u64::from(number > 1) }, &instance(number));
         }
-        assert!(unsettled.take_ended(1).is_empty(), "its epoch goes on");
+        assert!(unsettled.take_ended(1).is_empty(), "its epoch continues");
         let first = unsettled.take_ended(3);
         let names: Vec<&str> = first.iter().map(|kept| kept.write.instance.as_str()).collect();
         assert_eq!(names, ["order-1"], "one was too many");
         assert_eq!(first[0].write.node, 7);
         unsettled.keep(first.clone());
-        assert_eq!(unsettled.take_ended(2), first, "it could not be told");
-        assert_eq!(unsettled.take_ended(3).len(), UNSETTLED_MAX - 1);
+        assert_eq!(unsettled.take_ended(2), first, "it could not be notified");
+        assert_eq!(unsettled.take_ended(3).len(), UNKNOWN_WRITES_MAX - 1);
         unsettled.keep(first);
-        clock.advance(KEPT_FOR);
+        clock.advance(RETENTION);
         assert!(unsettled.take_ended(3).is_empty(), "it is too old");
     }
 }

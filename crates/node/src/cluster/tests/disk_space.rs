@@ -19,13 +19,13 @@ async fn replica_whose_snapshot_does_not_fit_is_relocated() {
     let fourth = first.with_another(&net, 4).await;
     fourth.disk.set_capacity(Some(10 << 20));
     let mut watch = first.node.catalog().watch();
-    let told = watch.wait_for(|layout| layout.absent.full.contains(&fourth.id));
-    drop(tokio::time::timeout(PATIENCE, told).await.expect("it is chosen no more"));
+    let notified = watch.wait_for(|layout| layout.absent.full.contains(&fourth.id));
+    drop(tokio::time::timeout(TIMEOUT, notified).await.expect("it is chosen no more"));
     first.sees_replaced(fourth.id).await;
-    let is_told = || fourth.node.findings().iter().any(|it| it.property == codes::ROWS_TOO_LARGE.id);
-    assert!(is_told());
+    let is_reported = || fourth.node.findings().iter().any(|it| it.property == codes::ROWS_TOO_LARGE.id);
+    assert!(is_reported());
     fourth.disk.set_capacity(None);
-    assert!(!is_told());
+    assert!(!is_reported());
     drop(hub);
     for member in [first, second, third, fourth] {
         member.end(&net).await;

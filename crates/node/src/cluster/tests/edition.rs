@@ -25,22 +25,22 @@ fn noted() -> String {
 async fn cluster_version_is_persisted_with_its_first_frame_and_not_before() {
     let (net, disk) = (Net::new(), SimDisk::new(2));
     let node = open(&net, (2, "none"), &disk).await;
-    let hear = |agreed| {
+    let receive = |agreed| {
         let kind = Some(Kind::CatalogMoved(CatalogMoved::default()));
-        FrameHandler::heard(&**node.gateway(), NodeId(1), Frame { kind, agreed });
+        FrameHandler::on_frame(&**node.gateway(), NodeId(1), Frame { kind, agreed });
         (node.gateway().agreed().edition(), format_of(&disk))
     };
-    assert_eq!(hear(3), (3, NONE_NOTED.to_owned()), "it can still go back");
+    assert_eq!(receive(3), (3, NONE_NOTED.to_owned()), "it can still go back");
     disk.fail_writes(1_000);
-    assert_eq!(hear(EDITION), (3, NONE_NOTED.to_owned()), "what is not noted is not used");
+    assert_eq!(receive(EDITION), (3, NONE_NOTED.to_owned()), "a version is persisted before use");
     disk.fail_writes(0);
     let again = async {
-        while hear(EDITION).0 < EDITION {
+        while receive(EDITION).0 < EDITION {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, again).await.expect("it is tried again");
-    assert_eq!(hear(EDITION), (EDITION, noted()));
+    tokio::time::timeout(TIMEOUT, again).await.expect("it is tried again");
+    assert_eq!(receive(EDITION), (EDITION, noted()));
     // The fault may have hit its WAL too.
     drop(node.stop().await);
 }
@@ -51,7 +51,7 @@ async fn node_without_a_reconciler_learns_and_persists_the_cluster_version_from_
     let first = start(&net, 1, SimDisk::new(1)).await;
     let mut watch = first.node.catalog().watch();
     let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == EDITION);
-    drop(tokio::time::timeout(PATIENCE, raised).await.expect("it is raised"));
+    drop(tokio::time::timeout(TIMEOUT, raised).await.expect("it is raised"));
     let second = open(&net, (2, "none"), &disk).await;
     net.join(NodeId(2), Arc::clone(second.gateway()));
     second.layout().await.expect("the first node answers");
@@ -61,7 +61,7 @@ async fn node_without_a_reconciler_learns_and_persists_the_cluster_version_from_
     drop(second);
 
     let again = open(&net, (2, "none"), &disk).await;
-    assert_eq!(again.gateway().agreed().edition(), EDITION, "what it sends may be of that edition");
+    assert_eq!(again.gateway().agreed().edition(), EDITION, "it may send in that cluster version");
     again.stop().await.expect("an orderly stop");
     first.end(&net).await;
     net.cable.unplug();
@@ -86,7 +86,7 @@ async fn standalone_node_persists_its_cluster_version_at_startup_and_rejects_a_l
 
     storage::log::note_edition(&disk, Path::new("/data/log"), EDITION + 1).expect("it can be written");
     let before = disk.counters().writes;
-    let refused = alone().await.expect_err("it does not know that edition");
+    let refused = alone().await.expect_err("it does not support that cluster version");
     assert_eq!(refused.code(), &codes::FORMAT_UNKNOWN);
     assert!(refused.to_string().contains(&format!("cluster version {}", EDITION + 1)), "{refused}");
     assert_eq!(disk.counters().writes, before, "nothing was changed");

@@ -9,9 +9,9 @@ impl Member {
     /// Waits until each partition of a hub has a different leader.
     async fn sees_spread(&self, hub: HubId) -> [NodeId; 2] {
         let spread = async {
-            let mut often = tokio::time::interval(Duration::from_millis(20));
+            let mut ticker = tokio::time::interval(Duration::from_millis(20));
             loop {
-                often.tick().await;
+                ticker.tick().await;
                 let leaders = [0, 1].map(|partition| self.node.leader_of((hub, PartitionId(partition))));
                 if let [Some(one), Some(other)] = leaders
                     && one != other
@@ -20,7 +20,7 @@ impl Member {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, spread).await.expect("leaders are evened out")
+        tokio::time::timeout(TIMEOUT, spread).await.expect("leaders are balanced")
     }
 }
 
@@ -65,8 +65,8 @@ async fn leaders_are_balanced_and_can_be_moved_manually() {
     assert!(second.node.move_leader(group, other).await, "{other} takes over from {one}");
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
     for member in [first, second, third] {
-        let told = member.node.gateway().route(group);
-        tokio::time::timeout(PATIENCE, told.until_at(other)).await.expect("everybody hears of it");
+        let route = member.node.gateway().route(group);
+        tokio::time::timeout(TIMEOUT, route.until_at(other)).await.expect("every node learns of it");
     }
     assert!(!second.node.move_leader(group, NodeId(9)).await, "there is no such node");
     end(&net, members, hub).await;
@@ -81,8 +81,8 @@ async fn node_with_a_full_disk_yields_leadership_without_client_errors() {
     disk.set_capacity(Some(0));
     // The WAL's reserved space is used up first.
     for number in 0..1_000 {
-        let told = begin_large(&hub, number).await;
-        assert!(matches!(told, Ok(Reply::Started { .. })), "order {number}: {told:?}");
+        let outcome = begin_large(&hub, number).await;
+        assert!(matches!(outcome, Ok(Reply::Started { .. })), "order {number}: {outcome:?}");
         let leaders = [0, 1].map(|partition| members[0].node.leader_of((hub.id(), PartitionId(partition))));
         if leaders.iter().all(|leader| leader.is_some_and(|leader| leader != full)) {
             break;
@@ -110,7 +110,7 @@ async fn writes_fail_while_all_disks_are_full_and_resume_once_there_is_space() {
     assert_eq!(refusals.last(), Some(&Unavailable::DiskFull), "{refusals:?}");
     members.iter().for_each(|member| member.disk.set_capacity(None));
     let accepted = async { while begin_large(&hub, 1_002).await.is_err() {} };
-    tokio::time::timeout(PATIENCE, accepted).await.expect("there is room again");
+    tokio::time::timeout(TIMEOUT, accepted).await.expect("space is free again");
     end(&net, members, hub).await;
 }
 
@@ -119,12 +119,12 @@ async fn caller_with_a_long_deadline_keeps_waiting_after_others_are_refused() {
     let net = Net::new();
     let ([first, second, third], hub) = three(&net).await;
     let (disk, _) = (second.end(&net).await, third.end(&net).await);
-    let patient = peers::hold::within(PATIENCE, begin(&hub, "order"));
+    let pending = peers::hold::within(TIMEOUT, begin(&hub, "order"));
     let other = async {
         assert!(hub.counts(instance("order").partition(2)).await.is_err());
         start(&net, 2, disk).await
     };
-    let (reply, second) = tokio::join!(patient, other);
+    let (reply, second) = tokio::join!(pending, other);
     assert!(matches!(reply, Reply::Started { .. }));
     drop(hub);
     for member in [first, second] {
@@ -144,7 +144,7 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
     let node = &members[0].node;
     let mut watch = node.catalog().watch();
     let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
-    drop(tokio::time::timeout(PATIENCE, raised).await.expect("all know request ids"));
+    drop(tokio::time::timeout(TIMEOUT, raised).await.expect("all know request ids"));
     net.cable.swallow_outcomes(true);
     let dies = async {
         while !node.catalog().hubs().await.expect("the catalog answers").iter().any(|hub| hub.name == "bills")
@@ -155,7 +155,7 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
         leader.end(&net).await;
     };
     let both = async { tokio::join!(node.create_hub("bills", (1, Mode::Conservative), "ann"), dies).0 };
-    drop(tokio::time::timeout(PATIENCE, Box::pin(both)).await.expect("both end").expect("it is created"));
+    drop(tokio::time::timeout(TIMEOUT, Box::pin(both)).await.expect("both end").expect("it is created"));
     let audit_events = node.catalog().audit_events(0, 100).await.expect("the catalog answers").audit_events;
     assert_eq!(
         audit_events.iter().filter(|audit_event| audit_event.on == "bills").count(),

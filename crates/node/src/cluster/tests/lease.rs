@@ -17,9 +17,9 @@ impl Member {
     /// Waits until a site owns the hub and no move is in progress.
     async fn is_owned_by(&self, site: &str) -> Lease {
         let owned = async {
-            let mut often = tokio::time::interval(Duration::from_millis(20));
+            let mut ticker = tokio::time::interval(Duration::from_millis(20));
             loop {
-                often.tick().await;
+                ticker.tick().await;
                 let leases = self.node.catalog().leases().await.unwrap_or_default();
                 if let Some(lease) = leases.into_iter().find(|lease| lease.owner == site)
                     && lease.moving.is_none()
@@ -28,23 +28,23 @@ impl Member {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, owned).await.unwrap_or_else(|_| panic!("{site} does not own it"))
+        tokio::time::timeout(TIMEOUT, owned).await.unwrap_or_else(|_| panic!("{site} does not own it"))
     }
 
     /// Makes this node lead both partitions of a hub, regardless of the owner.
-    async fn comes_to_lead(&self, hub: &Hub) {
+    async fn become_leader(&self, hub: &Hub) {
         let leads = async {
             for partition in [0, 1].map(PartitionId) {
                 while !self.node.move_leader((hub.id(), partition), self.id).await {}
             }
         };
-        tokio::time::timeout(PATIENCE, leads).await.expect("it leads the hub");
+        tokio::time::timeout(TIMEOUT, leads).await.expect("it leads the hub");
     }
 
     /// Transfers catalog leadership from either of the others to this node.
     async fn takes_catalog_from(&self, others: [&Member; 2]) {
         let leads = async {
-            let mut often = tokio::time::interval(Duration::from_millis(100));
+            let mut ticker = tokio::time::interval(Duration::from_millis(100));
             while self.node.leader_of((CATALOG, PartitionId(0))) != Some(self.id) {
                 for other in others {
                     let (replica_handle, address) =
@@ -53,10 +53,10 @@ impl Member {
                         to: replica_handle.replica_on(self.id).into_iter().collect(),
                     });
                 }
-                often.tick().await;
+                ticker.tick().await;
             }
         };
-        tokio::time::timeout(PATIENCE, leads).await.expect("it leads the catalog");
+        tokio::time::timeout(TIMEOUT, leads).await.expect("it leads the catalog");
     }
 }
 
@@ -78,7 +78,8 @@ async fn hub_changes_site_by_handover_and_by_failover() {
     let second = first.with_another_at(&net, (2, "east")).await;
     let third = first.with_another_at(&net, (3, "south")).await;
     third.has_voters(3).await;
-    let (asking, west, east) = (third.hub().await, Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let (client_hub, west, east) =
+        (third.hub().await, Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(work(first.hub().await, Arc::clone(&west)));
     let in_east = tasks.spawn(work(second.hub().await, Arc::clone(&east)));
@@ -86,7 +87,7 @@ async fn hub_changes_site_by_handover_and_by_failover() {
         tasks.spawn(tick(Arc::clone(&member.node)));
     }
     let began = first.is_owned_by("west").await;
-    orders(&asking, "first").await;
+    orders(&client_hub, "first").await;
     assert_eq!(east.load(Ordering::SeqCst), 0, "its worker stands by");
 
     let hand_over = MoveLease {
@@ -103,20 +104,20 @@ async fn hub_changes_site_by_handover_and_by_failover() {
     let handed = third.is_owned_by("east").await;
     assert!(handed.epoch > began.epoch);
     let before = west.load(Ordering::SeqCst);
-    orders(&asking, "second").await;
+    orders(&client_hub, "second").await;
     assert_eq!((west.load(Ordering::SeqCst), east.load(Ordering::SeqCst) >= 10), (before, true));
 
     // The catalog leader leads no partition, so it cannot see the worker in the west. By name, south would win.
-    first.comes_to_lead(&asking).await;
+    first.become_leader(&client_hub).await;
     third.takes_catalog_from([&first, &second]).await;
     in_east.abort();
     second.end(&net).await;
     let taken = third.is_owned_by("west").await;
     assert_eq!((taken.cause(), taken.epoch > handed.epoch), (LeaseCause::Failover, true));
-    orders(&asking, "third").await;
+    orders(&client_hub, "third").await;
     assert!(west.load(Ordering::SeqCst) >= before + 10);
     tasks.shutdown().await;
-    drop(asking);
+    drop(client_hub);
     for member in [first, third] {
         member.end(&net).await;
     }
@@ -150,17 +151,17 @@ async fn lease_traffic_does_not_grow_with_workers() {
         let slots = PerKind { turns: 1, activities: 1, batches: 1 };
         workers.resize_with(count, || hub.dispatch().connect(Worker::of_all(slots, "west")));
         let (before, began) = (messages(), clock.monotonic());
-        let asked = async {
-            let mut often = tokio::time::interval(Duration::from_millis(20));
+        let pending = async {
+            let mut ticker = tokio::time::interval(Duration::from_millis(20));
             while messages() < before + 3 {
-                often.tick().await;
+                ticker.tick().await;
             }
         };
-        tokio::time::timeout(PATIENCE, asked).await.expect("the node looks who owns its hubs");
+        tokio::time::timeout(TIMEOUT, pending).await.expect("the node checks its hubs' owners");
         // At most one query per half second, plus a few for change notifications.
         let most = u64::try_from((clock.monotonic() - began).as_millis() / 500).expect("a short time") + 5;
-        let said = messages() - before;
-        assert!(said <= most, "{said} messages with {count} workers, at most {most} were to be");
+        let sent_count = messages() - before;
+        assert!(sent_count <= most, "{sent_count} messages with {count} workers, expected at most {most}");
     }
     drop((hub, workers));
     member.end(&net).await;
@@ -198,7 +199,7 @@ async fn failback_checks_even_the_last_of_many_open_instances() {
     let turns = Names::from([("order".to_owned(), BTreeSet::new())]);
     let filter = Filter::Named { turns, activities: Names::new(), batches: Names::new() };
     let one = hub.dispatch().connect(Worker { filter, ..of_all() });
-    assert!(!takes_all(&hub, &partitions, west).await, "nobody takes the last one");
+    assert!(!takes_all(&hub, &partitions, west).await, "no leader accepts the last one");
     let other = hub.dispatch().connect(of_all());
     assert!(takes_all(&hub, &partitions, west).await);
     drop((one, other));

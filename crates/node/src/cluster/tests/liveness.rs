@@ -19,10 +19,10 @@ impl Member {
                 drop(tokio::time::timeout(Duration::from_millis(50), watch.next_layout()).await);
             }
         };
-        if tokio::time::timeout(PATIENCE, replaced).await.is_err() {
+        if tokio::time::timeout(TIMEOUT, replaced).await.is_err() {
             let layout = self.node.catalog().cached();
             let Layout { placements, absent, .. } = &*layout;
-            panic!("nobody takes the place of {lost}: {absent:?}, {placements:?}");
+            panic!("no node replaces {lost}: {absent:?}, {placements:?}");
         }
     }
 
@@ -64,7 +64,7 @@ async fn lost_node_is_replaced_and_returns_as_an_ordinary_node() {
     // Its failure timeout starts at its own first observation.
     let mut watch = second.node.catalog().watch();
     let agrees = watch.wait_for(|layout| layout.absent.is_replaced(NodeId(1)));
-    drop(tokio::time::timeout(PATIENCE, agrees).await.expect("it is lost to this one too"));
+    drop(tokio::time::timeout(TIMEOUT, agrees).await.expect("it is lost to this one too"));
     drop(there);
     for member in [second, third, fourth] {
         member.end(&net).await;
@@ -112,7 +112,7 @@ async fn replaced_node_keeps_entries_that_the_others_lost_until_an_operator_disc
             .any(|(replica_handle, _)| replica_handle.key == it && replica_handle.is_forked())
     };
     until(async || had.iter().copied().all(is_forked)).await;
-    until(async || third.node.metrics().partitions.disputed.get() >= 2).await;
+    until(async || third.node.metrics().partitions.state_mismatches.get() >= 2).await;
     orders(&third, 40..48).await;
     assert_eq!(keys(&third), had);
 
@@ -131,8 +131,8 @@ async fn node_with_a_failed_wal_is_replaced_while_running_and_is_usable_after_a_
     // The fourth node's registration is its first write to fail.
     let fourth = first.with_another(&net, 4).await;
     first.sees_replaced(third.id).await;
-    assert!(first.node.peer_handler.connected().contains(&third.id), "it is heard all the time");
-    assert_eq!(first.node.layout_heard_last().absent.failed, BTreeSet::from([third.id]));
+    assert!(first.node.peer_handler.connected().contains(&third.id), "it stays reachable");
+    assert_eq!(first.node.last_known_layout().absent.failed, BTreeSet::from([third.id]));
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
 
     let Member { id, node, disk } = third;
@@ -145,7 +145,7 @@ async fn node_with_a_failed_wal_is_replaced_while_running_and_is_usable_after_a_
     for member in [&first, &third] {
         let mut watch = member.node.catalog().watch();
         let counts = watch.wait_for(|layout| layout.nodes.len() == 4 && layout.absent.nodes.is_empty());
-        drop(tokio::time::timeout(PATIENCE, counts).await.expect("nobody is silent"));
+        drop(tokio::time::timeout(TIMEOUT, counts).await.expect("all nodes respond"));
     }
     drop(hub);
     for member in [first, second, third, fourth] {
@@ -164,14 +164,14 @@ async fn node_reachable_by_one_peer_is_not_unresponsive() {
     first.has_voters(3).await;
     let nodes = first.node.catalog().cached().nodes.clone();
     net.cable.cut(first.id, second.id);
-    let told = async {
-        let mut often = tokio::time::interval(Duration::from_millis(20));
+    let notified = async {
+        let mut ticker = tokio::time::interval(Duration::from_millis(20));
         while !first.node.absent(&nodes).nodes.is_empty() || first.node.peer_handler.connected().len() > 1 {
-            often.tick().await;
+            ticker.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, told).await.expect("the third says that it hears the second");
-    third.node.tell_heard();
+    tokio::time::timeout(TIMEOUT, notified).await.expect("the third reports the second as reachable");
+    third.node.report_connectivity();
     assert!(first.node.absent(&nodes).nodes.is_empty());
     for member in [first, second, third] {
         member.end(&net).await;
@@ -190,12 +190,12 @@ async fn failure_timeout_starts_at_node_loss_even_without_a_catalog() {
         member.end(&net).await;
     }
     let counted = async {
-        let mut often = tokio::time::interval(Duration::from_millis(20));
+        let mut ticker = tokio::time::interval(Duration::from_millis(20));
         while first.node.peer_handler.silent() < 2 {
-            often.tick().await;
+            ticker.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, counted).await.expect("nobody has to ask for it");
+    tokio::time::timeout(TIMEOUT, counted).await.expect("it happens automatically");
     first.end(&net).await;
     net.cable.unplug();
 }
@@ -215,10 +215,10 @@ async fn health_conditions_are_visible_from_other_nodes() {
             watch.next_layout().await;
         }
     };
-    let report = tokio::time::timeout(PATIENCE, reported).await.expect("it is reported");
+    let report = tokio::time::timeout(TIMEOUT, reported).await.expect("it is reported");
     assert_eq!(report.about.subject.kind(), catalog::health::Kind::Node(second.id));
     assert_eq!(report.about.property, runtime::observe::codes::PARTITION_HALTED.id);
-    assert!(report.remove_when_expired, "it passes when the node says so no more");
+    assert!(report.remove_when_expired, "it clears when no longer reported");
     second.end(&net).await;
     first.end(&net).await;
 }
@@ -230,9 +230,10 @@ async fn duplicate_process_is_rejected_even_if_no_peer_is_connected_to_both() {
     drop(first.hub().await);
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
-    let refused = tokio::time::timeout(PATIENCE, net.cable.until_twin_is_refused(second.id, third.id)).await;
-    let (by, twin) = refused.expect("it is noticed").remove(0);
-    assert_eq!((by, twin.node, twin.incarnation), (second.id, third.id, 0));
+    let refused =
+        tokio::time::timeout(TIMEOUT, net.cable.until_duplicate_is_rejected(second.id, third.id)).await;
+    let (by, duplicate) = refused.expect("it is noticed").remove(0);
+    assert_eq!((by, duplicate.node, duplicate.incarnation), (second.id, third.id, 0));
     for member in [first, second, third] {
         member.end(&net).await;
     }
@@ -244,13 +245,13 @@ async fn with_rows_put_aside(net: &Net) -> [Member; 3] {
     let ([first, second, third], _) = leader_balance::three(net).await;
     first.has_caught_up(third.id).await;
     let (hub, partition) = (first.hub().await.id(), PartitionId(0));
-    let aside = third.node.registry.get(hub, partition).unwrap().0.path.with_extension("damaged");
+    let damaged_path = third.node.registry.get(hub, partition).unwrap().0.path.with_extension("damaged");
     third.disk.fail_removals(u64::MAX);
     let version = first.node.catalog().cached().placement(hub, partition).expect("it is placed").version;
     let rebuild = catalog::PlaceReplicas { hub: hub.0, partition: 0, version, nodes: vec![1, 2] };
     let placed = first.node.catalog().propose(catalog::Command::PlaceReplicas(rebuild)).await;
     assert!(matches!(placed, Ok(catalog::Reply::Placement(_))), "{placed:?}");
-    until(async || third.disk.contents(&aside).is_some()).await;
+    until(async || third.disk.contents(&damaged_path).is_some()).await;
     [first, second, third]
 }
 

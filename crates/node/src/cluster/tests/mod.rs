@@ -84,7 +84,7 @@ async fn second_node_can_be_lost_without_reducing_availability() {
         let is_whole = layout.nodes.len() == 2 && layout.placements.len() == 5;
         is_whole && placer::moves(layout, &BTreeSet::new()).is_empty()
     });
-    let placed = tokio::time::timeout(PATIENCE, placed).await.expect("there is nothing to move");
+    let placed = tokio::time::timeout(TIMEOUT, placed).await.expect("there is nothing to move");
     let nodes = |it: &catalog::PlacementView| it.replicas.iter().map(|it| it.node.0).collect::<Vec<_>>();
     assert_eq!(placed.placements.iter().map(nodes).collect::<Vec<_>>(), vec![[1]; 5]);
     drop(placed);
@@ -112,9 +112,9 @@ async fn a_cluster_comes_back_after_all_its_nodes_were_down_at_once() {
         members.push(start(&net, id, disk).await);
     }
     let found = async {
-        let mut often = tokio::time::interval(Duration::from_millis(50));
+        let mut ticker = tokio::time::interval(Duration::from_millis(50));
         loop {
-            often.tick().await;
+            ticker.tick().await;
             if let Ok(hub) = members[2].node.hub("orders").await
                 && let Ok(Some(_)) = hub.instance(&instance("order-1"), false).await
             {
@@ -122,7 +122,7 @@ async fn a_cluster_comes_back_after_all_its_nodes_were_down_at_once() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, found).await.expect("somebody leads the catalog, and then the hub");
+    tokio::time::timeout(TIMEOUT, found).await.expect("the catalog and the hub elect leaders");
     for member in members {
         member.end(&net).await;
     }
@@ -144,28 +144,28 @@ async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
         roles: vec![Role::Viewer.into()],
         ..CreateCredential::default()
     };
-    let let_in = Access::default().change(&third.node, catalog::Command::CreateCredential(ann)).await;
-    assert_eq!(let_in, Ok(catalog::Reply::Noted));
+    let created = Access::default().change(&third.node, catalog::Command::CreateCredential(ann)).await;
+    assert_eq!(created, Ok(catalog::Reply::Noted));
     let disk = first.end(&net).await;
     second.end(&net).await;
     let third = start(&net, 3, third.end(&net).await).await;
     let (mut watch, access) = (third.node.catalog().watch(), Arc::new(Access::default()));
     access.spawn(&third.node, third.node.tasks());
     let knows_ann = async {
-        let mut often = tokio::time::interval(Duration::from_millis(20));
+        let mut ticker = tokio::time::interval(Duration::from_millis(20));
         while access.by_token("her token", engine::time::Timestamp::ZERO).is_err() {
-            often.tick().await;
+            ticker.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, knows_ann).await.expect("it remembers");
+    tokio::time::timeout(TIMEOUT, knows_ann).await.expect("it is cached");
     assert!(watch.layout().is_kept);
     let hub = third.node.open_hub_named("orders").expect("the hub is open");
     assert!((0..2).all(|partition| third.node.registry.get(hub.id(), PartitionId(partition)).is_some()));
     assert!(third.node.is_ready());
     // A second node restores the quorum of both the hub and the catalog.
     let first = start(&net, 1, disk).await;
-    let heard = watch.wait_for(|layout| !layout.is_kept);
-    drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog is heard"));
+    let updated = watch.wait_for(|layout| !layout.is_kept);
+    drop(tokio::time::timeout(TIMEOUT, updated).await.expect("the catalog is reachable"));
     assert!(hub.instance(&instance("order-1"), false).await.expect("an answer").is_some());
     drop(hub);
     for member in [first, third] {
@@ -200,7 +200,7 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
             .flat_map(|placement| &placement.replicas)
             .all(|replica| replica.node != first.id)
     });
-    drop(tokio::time::timeout(PATIENCE, emptied).await.expect("replicas are placed elsewhere"));
+    drop(tokio::time::timeout(TIMEOUT, emptied).await.expect("replicas are placed elsewhere"));
     others[0].has_voters(3).await;
     let left = async {
         let mut watch = first.node.catalog().watch();
@@ -208,7 +208,7 @@ async fn a_drained_node_gives_its_replicas_to_others_and_can_be_removed() {
             watch.next_layout().await;
         }
     };
-    tokio::time::timeout(PATIENCE, left).await.expect("nothing of it stays");
+    tokio::time::timeout(TIMEOUT, left).await.expect("nothing of it stays");
     let remove = catalog::Command::RemoveNode(RemoveNode { node: 1 });
     let reply = others[0].node.catalog().propose(remove).await.expect("a leader");
     assert!(matches!(reply, catalog::Reply::Node(_)), "{reply:?}");
@@ -236,7 +236,7 @@ async fn replica_that_failed_to_open_is_not_recreated() {
         assert!(disk.flip_bit(Path::new(&path), 0, 0), "there is a file");
     }
     let node = start(&net, 1, disk).await;
-    node.node.undelete_hub("orders", "ann").await.expect("the catalog brings it back");
+    node.node.undelete_hub("orders", "ann").await.expect("the catalog restores it");
     let hub = node.hub().await;
     let metrics = node.node.metrics();
     let halted = async {
@@ -246,7 +246,7 @@ async fn replica_that_failed_to_open_is_not_recreated() {
             watch.next_layout().await;
         }
     };
-    tokio::time::timeout(PATIENCE, halted).await.expect("it is counted");
+    tokio::time::timeout(TIMEOUT, halted).await.expect("it is counted");
     for _ in 0..3 {
         node.node.catalog().announce_change();
         let mut watch = node.node.catalog().watch();
@@ -274,8 +274,8 @@ async fn created_hub_that_cannot_open_yet_is_not_reported_as_unchanged() {
     for command in [delete, remove] {
         first.node.catalog().propose(command).await.expect("the catalog answers");
     }
-    let told = first.node.create_hub("orders", (1, Mode::Conservative), "ann").await.err();
-    assert!(matches!(told, Some(HubError::Unavailable(Unavailable::Unknown))), "{told:?}");
+    let message = first.node.create_hub("orders", (1, Mode::Conservative), "ann").await.err();
+    assert!(matches!(message, Some(HubError::Unavailable(Unavailable::Unknown))), "{message:?}");
     assert_eq!(first.node.catalog().hubs().await.expect("the catalog answers").len(), 1);
     first.node.stop().await.expect("an orderly stop");
     net.cable.unplug();
@@ -290,19 +290,19 @@ async fn stale_catalog_read_does_not_reopen_a_locally_deleted_hub() {
     // The reconciler yields after opening each replica, and reaches this hub before "orders".
     let mails = first.node.create_hub("mails", (1, Mode::Conservative), "ann").await.expect("it is new").id();
     let node = Arc::clone(&first.node);
-    let mut look = Box::pin(async move { Driver::new(&node, None).round().await });
+    let mut round = Box::pin(async move { Driver::new(&node, None).round().await });
     let half_way = std::future::poll_fn(|context| {
-        assert!(look.as_mut().poll(context).is_pending(), "it pauses");
+        assert!(round.as_mut().poll(context).is_pending(), "it pauses");
         first.node.registry.get(mails, PartitionId(0)).map_or(Poll::Pending, |_| Poll::Ready(()))
     });
-    tokio::time::timeout(PATIENCE, half_way).await.expect("the replica is opened");
-    let goes_on = async {
+    tokio::time::timeout(TIMEOUT, half_way).await.expect("the replica is opened");
+    let continues = async {
         let is_deleted = |hub: &catalog::HubView| hub.deleted.is_some();
         while !first.node.catalog().hubs().await.expect("the catalog answers").iter().any(is_deleted) {}
-        look.await.expect("the catalog answers");
+        round.await.expect("the catalog answers");
     };
-    let both = async { tokio::join!(biased; first.node.delete_hub("orders", "ann"), goes_on).0 };
-    tokio::time::timeout(PATIENCE, both).await.expect("both end").expect("it is deleted");
+    let both = async { tokio::join!(biased; first.node.delete_hub("orders", "ann"), continues).0 };
+    tokio::time::timeout(TIMEOUT, both).await.expect("both end").expect("it is deleted");
     let found = first.node.known_hub("orders").await.err();
     assert!(matches!(found, Some(HubError::Deleted(_))), "{found:?}");
     first.node.stop().await.expect("an orderly stop");
@@ -314,11 +314,11 @@ async fn writes_to_a_deleted_hub_through_a_stale_node_survive_undelete() {
     let net = Net::new();
     let ([first, second, third], hub) = leader_balance::three(&net).await;
     drop(second.hub().await);
-    let does_not_follow = second.node.looking_at_hubs.write().await;
+    let does_not_follow = second.node.hub_sync.write().await;
     first.node.delete_hub("orders", "ann").await.expect("it is deleted");
     assert!(matches!(begin(&*second.hub().await, "order-1").await, Reply::Started { .. }));
     drop(does_not_follow);
-    let back = first.node.undelete_hub("orders", "ann").await.expect("it is brought back");
+    let back = first.node.undelete_hub("orders", "ann").await.expect("it is restored");
     assert!(back.instance(&instance("order-1"), false).await.expect("an answer").is_some());
     drop(back);
     leader_balance::end(&net, [first, second, third], hub).await;
@@ -349,7 +349,7 @@ async fn hub_that_reuses_a_removed_hubs_name_is_distinct_on_all_nodes() {
                 watch.next_layout().await;
             }
         };
-        tokio::time::timeout(PATIENCE, opened).await.expect("the new hub is open");
+        tokio::time::timeout(TIMEOUT, opened).await.expect("the new hub is open");
     }
     drop(old);
     first.end(&net).await;
@@ -369,7 +369,7 @@ async fn cluster_version_rises_on_all_nodes_once_the_last_one_connects() {
     for member in [&first, &second] {
         let mut watch = member.node.catalog().watch();
         let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
-        drop(tokio::time::timeout(PATIENCE, raised).await.expect("both know it"));
+        drop(tokio::time::timeout(TIMEOUT, raised).await.expect("both know it"));
         assert_eq!(member.node.gateway().agreed().edition(), catalog::EDITION);
     }
     for member in [first, second] {
@@ -384,8 +384,8 @@ async fn command_that_an_older_node_would_misread_does_not_reach_the_log() {
     node.register(about(NodeId(1))).await.expect("the catalog answers").expect("it may join");
     let entries = node.metrics().log.commits.get();
     let create = catalog::CreateHub { placement: Some(Default::default()), ..Default::default() };
-    let told = node.catalog().propose(catalog::Command::CreateHub(create)).await;
-    assert_eq!(told, Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder)));
+    let outcome = node.catalog().propose(catalog::Command::CreateHub(create)).await;
+    assert_eq!(outcome, Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder)));
     assert_eq!(node.metrics().log.commits.get(), entries);
     node.stop().await.expect("an orderly stop");
 }

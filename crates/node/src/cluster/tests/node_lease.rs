@@ -42,19 +42,19 @@ async fn fenced_replicas_do_not_serve_even_if_they_regain_a_quorum() {
     let mut members = three(&net).await;
     let hub = members[0].hub().await;
     let group = (hub.id(), PartitionId(0));
-    let (lost, nobody) = ([NodeId(3)].into(), [].into());
+    let (lost, none) = ([NodeId(3)].into(), [].into());
     let first = Arc::clone(&members[0].node);
     let mut watch = first.catalog().watch();
     let reported = watch.wait_for(|layout| {
         layout.placements[0].replicas.len() == 3 && first.unfenceable(layout, &lost).is_empty()
     });
-    drop(tokio::time::timeout(PATIENCE, reported).await.expect("the third reports its seed set"));
+    drop(tokio::time::timeout(TIMEOUT, reported).await.expect("the third reports its seed set"));
     // The third node is down while the partition is fenced.
     let third = members.remove(2);
     let disk = third.end(&net).await;
     let lineages = [(group, Lineage(2))].into_iter().collect();
-    let fenced = async { while first.fence(&lineages, &lost, &nobody).await.is_err() {} };
-    tokio::time::timeout(PATIENCE, fenced).await.expect("most seeds are there");
+    let fenced = async { while first.fence(&lineages, &lost, &none).await.is_err() {} };
+    tokio::time::timeout(TIMEOUT, fenced).await.expect("a quorum of seeds is up");
     let (layout, unknown) = (first.layout().await.expect("a quorum"), [NodeId(9)].into());
     assert_eq!(layout.placements[0].fences(), lineages);
     assert_eq!(first.unfenceable(&layout, &unknown), unknown, "it may remember any seed set");
@@ -64,7 +64,7 @@ async fn fenced_replicas_do_not_serve_even_if_they_regain_a_quorum() {
     let closed = |member: &Member| member.node.registry.get(group.0, group.1).is_none();
     for member in &members {
         // A delayed node has no lease, and gets none until it has closed its replica.
-        assert!(!member.node.serves() || closed(member), "nobody serves by the old history");
+        assert!(!member.node.serves() || closed(member), "no node serves the old lineage");
     }
     for member in &members {
         member.serves(true).await;

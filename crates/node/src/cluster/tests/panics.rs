@@ -6,7 +6,7 @@ use engine::id::PartitionId;
 use partition::panics::{install, load};
 use platform::fault::SimDisk;
 
-use crate::testing::cluster::{Net, PATIENCE, start};
+use crate::testing::cluster::{Net, TIMEOUT, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_on_a_runner_is_reported_for_its_replica_and_stored() {
@@ -19,7 +19,7 @@ async fn a_panic_on_a_runner_is_reported_for_its_replica_and_stored() {
     assert_eq!(caught.await, Ok(true));
     assert!(std::panic::catch_unwind(|| panic!("outside a replica")).is_err());
 
-    let reported = member.node.collect_evidence(&[], PATIENCE).await.panics;
+    let reported = member.node.collect_evidence(&[], TIMEOUT).await.panics;
     let panic = &reported[&((hub.id(), PartitionId(0)), member.id)];
     assert!(panic.message.contains("panics.rs") && panic.message.ends_with("two lines"), "{panic:?}");
     assert!(load(&disk, "/data/panics".as_ref()).contains(panic));

@@ -34,15 +34,15 @@ impl Member {
                 watch.next_layout().await;
             }
         };
-        tokio::time::timeout(PATIENCE, replaced).await.expect("damaged replicas are replaced");
+        tokio::time::timeout(TIMEOUT, replaced).await.expect("damaged replicas are replaced");
     }
 
     /// Waits until the leaders report no lag for a node's replicas.
     pub(super) async fn has_caught_up(&self, node: NodeId) {
         let caught_up = async {
-            let mut often = tokio::time::interval(Duration::from_millis(20));
+            let mut ticker = tokio::time::interval(Duration::from_millis(20));
             loop {
-                let layout = self.node.layout_with_voters(&VotersOf::All, PATIENCE).await.unwrap_or_default();
+                let layout = self.node.layout_with_voters(&VotersOf::All, TIMEOUT).await.unwrap_or_default();
                 let there = layout.placements.iter().flat_map(|it| &it.replicas).filter(|it| it.node == node);
                 let places = layout.placements.iter().map(|it| (it.hub, it.partition));
                 let lags: Vec<_> =
@@ -50,15 +50,15 @@ impl Member {
                 if lags == [Some(0); 3] {
                     return;
                 }
-                often.tick().await;
+                ticker.tick().await;
             }
         };
-        tokio::time::timeout(PATIENCE, caught_up).await.expect("it catches up");
+        tokio::time::timeout(TIMEOUT, caught_up).await.expect("it catches up");
     }
 }
 
-/// Starts three nodes with one instance, then stops a node, corrupts its disk with `rot`, and restarts it.
-async fn check(rot: impl Fn(&platform::fault::SimDisk)) {
+/// Starts three nodes with one instance, then stops a node, corrupts its disk with `corrupt`, and restarts it.
+async fn check(corrupt: impl Fn(&platform::fault::SimDisk)) {
     let net = Net::new();
     let ([first, second, third], hub) = three(&net).await;
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
@@ -66,7 +66,7 @@ async fn check(rot: impl Fn(&platform::fault::SimDisk)) {
     let disk = second.end(&net).await;
     let findings = examine_on(&(Arc::new(disk.clone()) as Arc<dyn platform::Disk>), Path::new("/data"));
     assert!(!findings.iter().any(Finding::is_damage), "{findings:?}");
-    rot(&disk);
+    corrupt(&disk);
     let second = start(&net, 2, disk).await;
     second.has_others_than(&before).await;
     first.has_voters(3).await;
@@ -100,7 +100,7 @@ async fn a_replica_on_a_bad_sector_is_replaced_by_the_others() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_with_a_corrupt_log_are_rebuilt_from_the_others() {
     // A replica that knew where its log ended would wipe and resync if there were an election.
-    check(|disk| rot_log(disk, |found| !found.quarantined.is_empty() && found.remains.is_empty())).await;
+    check(|disk| corrupt_log(disk, |found| !found.quarantined.is_empty() && found.remains.is_empty())).await;
 }
 
 /// Destroys a destroyed group again, in a separate append. The node's own append may hold records of other groups,
@@ -109,10 +109,10 @@ fn end_apart(disk: &platform::fault::SimDisk, group: GroupKey) {
     let options = storage::log::Options { segment_bytes: 1 << 20, ..Default::default() };
     let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("it opens");
     log.append(&[storage::Record::Opened { group }]).expect("it has ended");
-    // More bytes than `rot_log` steps over.
+    // More bytes than `corrupt_log` steps over.
     let last = storage::Record::State { group, state: vec![7_u8; 100].into() };
     log.append(&[last, storage::Record::Destroyed { group }]).expect("room");
-    log.vouch().expect("room");
+    log.mark_durable().expect("room");
     log.close().expect("room");
 }
 
@@ -129,7 +129,7 @@ async fn replica_with_a_corrupt_destroy_record_does_not_block_its_successor() {
     let (now, old) = (keys(&second), old.key);
     let disk = second.end(&net).await;
     end_apart(&disk, old);
-    rot_log(&disk, |found| found.quarantined.keys().eq([&old]) && found.groups.keys().eq(&now));
+    corrupt_log(&disk, |found| found.quarantined.keys().eq([&old]) && found.groups.keys().eq(&now));
     let second = start(&net, 2, disk).await;
     third.end(&net).await;
     assert!(matches!(begin(&hub, "order-1").await, Reply::Started { .. }));
@@ -149,12 +149,12 @@ async fn replica_is_destroyed_again_if_corruption_also_hits_its_successors_open_
     let options = storage::log::Options { segment_bytes: 1 << 20, ..Default::default() };
     let (mut log, _) = Wal::open(Arc::new(disk.clone()), Path::new("/data/log"), options).expect("room");
     log.append(&[Opened { group: old }, Opened { group: other }]).expect("room");
-    // More bytes than `rot_log` steps over.
+    // More bytes than `corrupt_log` steps over.
     let vote = State { group: other, state: vec![7_u8; 100].into() };
     log.append(&[Destroyed { group: old }, Opened { group: new }, vote]).expect("room");
-    log.vouch().expect("room");
+    log.mark_durable().expect("room");
     log.close().expect("room");
-    rot_log(&disk, |found| found.quarantined.keys().eq([&old, &new, &other]));
+    corrupt_log(&disk, |found| found.quarantined.keys().eq([&old, &new, &other]));
 
     // The node reaches no peer, so replicas without a successor stay quarantined.
     let net = Net::new();
@@ -194,7 +194,7 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
     // Without an acceptable catalog, the node falls back to its cached layout.
     let mut watch = second.node.catalog().watch();
     let is_kept = watch.wait_for(|layout| !layout.nodes.is_empty());
-    assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").is_kept);
+    assert!(tokio::time::timeout(TIMEOUT, is_kept).await.expect("it gives up").is_kept);
     assert!(second.node.follow_hubs().await.is_err(), "as after a plan");
     assert_eq!(keys(&second), before);
     let found = second.node.known_hub("later").await.err();
@@ -208,7 +208,7 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
             .is_err(),
         "it would be lost"
     );
-    assert!(Access::default().ask(&second.node).await.is_err(), "what was revoked since would be good again");
+    assert!(Access::default().ask(&second.node).await.is_err(), "revoked credentials would be valid again");
     first.end(&net).await;
     second.end(&net).await;
     net.cable.unplug();
@@ -216,12 +216,12 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
 
 /// Runs WAL recovery without changing the disk.
 fn found_on(disk: &platform::fault::SimDisk) -> Result<Recovered, storage::Error> {
-    let glass = Arc::new(OverlayDisk::new(Arc::new(disk.clone())));
-    Ok(Wal::open(glass, Path::new("/data/log"), storage::log::Options::default())?.1)
+    let overlay = Arc::new(OverlayDisk::new(Arc::new(disk.clone())));
+    Ok(Wal::open(overlay, Path::new("/data/log"), storage::log::Options::default())?.1)
 }
 
 /// Flips the last WAL bit whose corruption satisfies `is_wanted`. Corrupting a superseded record may have no effect.
-fn rot_log(disk: &platform::fault::SimDisk, is_wanted: impl Fn(&Recovered) -> bool) {
+fn corrupt_log(disk: &platform::fault::SimDisk, is_wanted: impl Fn(&Recovered) -> bool) {
     let log = disk.list(Path::new("/data/log")).expect("a log");
     let segment = log.iter().find(|path| path.extension().is_some_and(|it| it == "log"));
     let segment = segment.expect("a segment").as_path();
@@ -258,7 +258,7 @@ async fn three_with_orders(net: &Net) -> ([Member; 3], Vec<InstanceId>) {
             .catalog()
             .record_audit_event("ann", audit_event(AdminOp::FreezeHub, order.as_str(), ""))
             .await
-            .expect("it is written down");
+            .expect("it is persisted");
         has_all(&members).await;
     }
     (members, orders)
@@ -285,7 +285,7 @@ async fn check_two_damaged(damaged: HubId) {
         let places = found.quarantined.keys().map(|key| (place_of(*key), found.remains.contains_key(key)));
         places.eq([((damaged, PartitionId(0)), true)]) && found.salvageable.is_empty()
     };
-    disks.iter().take(2).for_each(|(_, disk)| rot_log(disk, is_damaged));
+    disks.iter().take(2).for_each(|(_, disk)| corrupt_log(disk, is_damaged));
     check_all_is_back(&net, disks, &orders).await;
 }
 
@@ -296,25 +296,25 @@ async fn check_all_is_back(net: &Net, disks: Vec<(u64, platform::fault::SimDisk)
         members.push(start(net, id, disk).await);
     }
     let mut watch = members[0].node.catalog().watch();
-    let heard = watch.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept);
-    drop(tokio::time::timeout(PATIENCE, heard).await.expect("the catalog has a leader"));
+    let updated = watch.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept);
+    drop(tokio::time::timeout(TIMEOUT, updated).await.expect("the catalog has a leader"));
     has_all(&members).await;
     // A replica that missed the election is replaced, and catches up before it votes.
     members[0].has_voters(3).await;
-    let is_mended = async {
-        let mut often = tokio::time::interval(Duration::from_millis(20));
+    let is_repaired = async {
+        let mut ticker = tokio::time::interval(Duration::from_millis(20));
         while members.iter().any(|member| member.node.metrics().partitions.halted.get() != 0) {
-            often.tick().await;
+            ticker.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, is_mended).await.expect("none counts as halted");
+    tokio::time::timeout(TIMEOUT, is_repaired).await.expect("none counts as halted");
     members.pop().expect("the third").end(net).await;
     let hub = members[0].hub().await;
     for id in orders {
-        assert!(hub.instance(id, false).await.expect("the two are a majority").is_some(), "{id} is lost");
+        assert!(hub.instance(id, false).await.expect("the two are a quorum").is_some(), "{id} is lost");
     }
     let audit_events =
-        members[0].node.catalog().audit_events(0, 100).await.expect("the two are a majority").audit_events;
+        members[0].node.catalog().audit_events(0, 100).await.expect("the two are a quorum").audit_events;
     assert_eq!(
         audit_events.iter().filter(|audit_event| audit_event.verb == "freeze-hub").count(),
         orders.len()
@@ -341,24 +341,24 @@ async fn all_logs_recover_if_only_checkpointed_entries_are_corrupt() {
     let net = Net::new();
     let (members, orders) = three_with_orders(&net).await;
     let is_theirs = |key: &GroupKey| place_of(*key) == (HubId(1), PartitionId(0));
-    let has_let_go = |member: &Member| {
+    let has_compacted = |member: &Member| {
         let disk = member.disk.fork(1);
         disk.restart(platform::fault::Restart::ProcessKilled);
         let groups = found_on(&disk).expect("it opens").groups;
         groups.iter().any(|(key, log)| is_theirs(key) && log.entries.len() <= orders.len() / 2)
     };
     let checkpoints = async {
-        let mut often = tokio::time::interval(Duration::from_millis(500));
-        while !members.iter().all(has_let_go) {
-            often.tick().await;
+        let mut ticker = tokio::time::interval(Duration::from_millis(500));
+        while !members.iter().all(has_compacted) {
+            ticker.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, checkpoints).await.expect("logs let go of what the tables have");
+    tokio::time::timeout(TIMEOUT, checkpoints).await.expect("the logs are compacted");
     let disks = disks_of(&net, members).await;
     let is_harmless = |found: &Recovered| {
         found.salvageable.keys().any(is_theirs) && found.quarantined.keys().eq(found.salvageable.keys())
     };
-    disks.iter().for_each(|(_, disk)| rot_log(disk, is_harmless));
+    disks.iter().for_each(|(_, disk)| corrupt_log(disk, is_harmless));
     check_all_is_back(&net, disks, &orders).await;
 }
 
@@ -381,7 +381,7 @@ async fn snapshot_transfer_resumes_at_a_lost_part() {
     begin_large(&hub, 0..8).await;
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
-    assert!(net.cable.copies_torn() >= 4, "two partitions went to two nodes");
+    assert!(net.cable.snapshots_torn() >= 4, "two partitions went to two nodes");
     assert!(second.node.metrics().partitions.copied_bytes.get() >= 8 * 350_000, "the inputs are counted");
     first.end(&net).await;
     let found = second.hub().await.instance(&instance("order-7"), true).await.expect("another leads");
@@ -434,13 +434,13 @@ async fn fork_is_reported_if_a_node_has_entries_that_two_restored_disks_lack() {
         let (first, second) = tokio::join!(start(&net, 1, first), start(&net, 2, second));
         orders(&first, 100..108 + since).await;
         let members = [first, second, start(&net, 3, newer).await];
-        let told = async {
-            let mut often = tokio::time::interval(Duration::from_millis(20));
-            while members.iter().all(|member| member.node.metrics().partitions.disputed.get() == 0) {
-                often.tick().await;
+        let notified = async {
+            let mut ticker = tokio::time::interval(Duration::from_millis(20));
+            while members.iter().all(|member| member.node.metrics().partitions.state_mismatches.get() == 0) {
+                ticker.tick().await;
             }
         };
-        tokio::time::timeout(PATIENCE, told).await.expect("the fork is told");
+        tokio::time::timeout(TIMEOUT, notified).await.expect("the fork is reported");
         let hub = members[0].hub().await;
         end(&net, members, hub).await;
     }
@@ -472,14 +472,14 @@ async fn unopened_replica_is_removed_with_its_hub() {
 }
 
 /// Flips a bit in every occurrence of `text` in the hub's tables, and returns the affected partition.
-fn rot_rows_with(disk: &platform::fault::SimDisk, text: &str) -> PartitionId {
-    let rotted = (0..2).find(|partition| {
+fn corrupt_rows_with(disk: &platform::fault::SimDisk, text: &str) -> PartitionId {
+    let corrupted = (0..2).find(|partition| {
         let file = format!("/data/tables/hub-1-partition-{partition}.redb");
         let bytes = disk.contents(Path::new(&file)).unwrap_or_default();
         let places = (0..).zip(bytes.windows(text.len())).filter(|(_, there)| *there == text.as_bytes());
         places.filter(|(at, _)| disk.flip_bit(Path::new(&file), *at, 1)).count() > 0
     });
-    PartitionId(rotted.expect("a row has it"))
+    PartitionId(corrupted.expect("a row has it"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -502,7 +502,7 @@ async fn leader_that_cannot_read_its_snapshot_steps_down_and_is_replaced() {
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
     let before = keys(&first);
-    assert_eq!(rot_rows_with(&first.disk, INPUT), group.1);
+    assert_eq!(corrupt_rows_with(&first.disk, INPUT), group.1);
     assert!(second.node.move_leader(group, first.id).await);
     assert_eq!(keys(&first), before, "nothing has read the row yet");
 
@@ -511,7 +511,7 @@ async fn leader_that_cannot_read_its_snapshot_steps_down_and_is_replaced() {
     first.has_others_than(&before).await;
     second.has_voters(3).await;
     third.end(&net).await;
-    let found = hub.instance(&order, true).await.expect("the two new replicas are a majority");
+    let found = hub.instance(&order, true).await.expect("the two new replicas are a quorum");
     assert_eq!(found.and_then(|order| order.input), Some(INPUT.repeat(20_000)));
     drop(hub);
     first.end(&net).await;
@@ -540,7 +540,7 @@ async fn replica_with_corruption_in_an_unread_row_is_replaced() {
     let (second, third) = (first.with_another(&net, 2).await, first.with_another(&net, 3).await);
     first.has_voters(3).await;
     let (hub, before) = (first.hub().await, keys(&first));
-    rot_rows_with(&first.disk, COLD);
+    corrupt_rows_with(&first.disk, COLD);
     first.has_others_than(&before).await;
     end(&net, [first, second, third], hub).await;
 }
@@ -554,21 +554,21 @@ async fn sole_replica_reports_corruption_in_an_unread_row_and_keeps_serving() {
     let mut watch = first.node.catalog().watch();
     watch.wait_for(|layout| !layout.hubs.is_empty() && !layout.is_kept).await;
     first.has_voters(1).await;
-    rot_rows_with(&first.disk, COLD);
+    corrupt_rows_with(&first.disk, COLD);
     let metrics = Arc::clone(first.node.metrics());
     let found = async {
-        let mut often = tokio::time::interval(Duration::from_millis(20));
-        while metrics.log.rotted.get() == 0 || metrics.log.scrubbed_at.get() == 0 {
-            often.tick().await;
+        let mut ticker = tokio::time::interval(Duration::from_millis(20));
+        while metrics.log.corrupted.get() == 0 || metrics.log.scrubbed_at.get() == 0 {
+            ticker.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, found).await.expect("it is found");
-    let standing = runtime::health::standing(first.node.config(), &metrics);
-    assert!(standing.iter().any(|it| it.code.id == "OL-S014"), "{standing:?}");
+    tokio::time::timeout(TIMEOUT, found).await.expect("it is found");
+    let conditions = runtime::health::standing(first.node.config(), &metrics);
+    assert!(conditions.iter().any(|it| it.code.id == "OL-S014"), "{conditions:?}");
     Driver::new(&first.node, None).round().await.expect("the catalog answers");
     // A barrier: the leader replies only after handling all earlier messages.
     first.has_voters(1).await;
-    assert_eq!((metrics.log.rotted.get(), metrics.partitions.halted.get()), (1, 0));
+    assert_eq!((metrics.log.corrupted.get(), metrics.partitions.halted.get()), (1, 0));
     first.end(&net).await;
     net.cable.unplug();
 }

@@ -14,7 +14,7 @@ async fn without_a_hub(net: &Net) -> ([Member; 2], SimDisk) {
     first.node.create_hub("later", (1, Mode::Conservative), "ann").await.expect("it is made");
     let mut watch = third.node.catalog().watch();
     let has_it = watch.wait_for(|layout| layout.hubs.len() == 2);
-    drop(tokio::time::timeout(PATIENCE, has_it).await.expect("the third hears of it"));
+    drop(tokio::time::timeout(TIMEOUT, has_it).await.expect("the third learns of it"));
     let (newer, ..) = tokio::join!(third.end(net), first.end(net), second.end(net));
     let (first, second) = tokio::join!(start(net, 1, older.0), start(net, 2, older.1));
     first.hub().await;
@@ -26,7 +26,7 @@ async fn comes_back(net: &Net, disk: SimDisk, other: &Member) -> Member {
     let third = start(net, 3, disk).await;
     let mut watch = third.node.catalog().watch();
     let is_kept = watch.wait_for(|layout| !layout.nodes.is_empty());
-    assert!(tokio::time::timeout(PATIENCE, is_kept).await.expect("it gives up").is_kept);
+    assert!(tokio::time::timeout(TIMEOUT, is_kept).await.expect("it gives up").is_kept);
     assert!(third.disk.exists(Path::new("/data/tables/hub-2-partition-0.redb")).expect("it reads"));
     third.node.report().await.expect("the catalog takes it");
     let reports = other.node.catalog().reports().await.expect("the catalog answers");

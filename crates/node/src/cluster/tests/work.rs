@@ -64,7 +64,7 @@ pub(super) async fn ends(hub: &Hub, id: &str) {
             watch.changed().await;
         }
     };
-    tokio::time::timeout(PATIENCE, ended).await.unwrap_or_else(|_| panic!("{id} does not end"));
+    tokio::time::timeout(TIMEOUT, ended).await.unwrap_or_else(|_| panic!("{id} does not end"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -75,28 +75,28 @@ async fn worker_on_one_node_receives_work_from_all_even_after_a_node_fails() {
     let second = first.with_another(&net, 2).await;
     let third = first.with_another(&net, 3).await;
     third.has_voters(3).await;
-    let (asking, working) = (second.hub().await, third.hub().await);
+    let (client_hub, working) = (second.hub().await, third.hub().await);
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(work(Arc::clone(&working), Arc::default()));
     for member in [&first, &second, &third] {
         tasks.spawn(tick(Arc::clone(&member.node)));
     }
     for number in 0..10 {
-        begin(&asking, &format!("before-{number}")).await;
+        begin(&client_hub, &format!("before-{number}")).await;
     }
     for number in 0..10 {
-        ends(&asking, &format!("before-{number}")).await;
+        ends(&client_hub, &format!("before-{number}")).await;
     }
     first.end(&net).await;
     for number in 0..10 {
-        begin(&asking, &format!("after-{number}")).await;
+        begin(&client_hub, &format!("after-{number}")).await;
     }
     for number in 0..10 {
-        ends(&asking, &format!("after-{number}")).await;
+        ends(&client_hub, &format!("after-{number}")).await;
         ends(&working, &format!("after-{number}")).await;
     }
     tasks.shutdown().await;
-    drop((asking, working));
+    drop((client_hub, working));
     for member in [second, third] {
         member.end(&net).await;
     }

@@ -88,23 +88,23 @@ pub fn declare_quorum_loss(node: &Node, status: &mut NodeStatus) {
     if lost.is_empty() {
         return;
     }
-    let (layout, has_catalog) = (node.layout_heard_last(), !lost.contains_key(&CATALOG));
-    let mut moot = vec![codes::NODE_SILENT.id, codes::PARTITION_LEADERLESS.id];
+    let (layout, has_catalog) = (node.last_known_layout(), !lost.contains_key(&CATALOG));
+    let mut superseded = vec![codes::NODE_SILENT.id, codes::PARTITION_LEADERLESS.id];
     if !has_catalog {
-        moot.extend([
+        superseded.extend([
             codes::NOT_SERVING.id,
             codes::CATALOG_SILENT.id,
             codes::ONE_DOMAIN.id,
             codes::LOCK_BROKEN.id,
         ]);
-        moot.push(codes::REPLICA_IN_DOUBT.id);
+        superseded.push(codes::REPLICA_IN_DOUBT.id);
         status.notices.clear();
         for impact in status.degraded.iter_mut().filter(|it| it.because == codes::PARTITION_LEADERLESS.id) {
             impact.goes_on.push_str(", until node leases expire");
         }
     }
     for Warning { code, detail, next } in
-        status.warnings.iter_mut().filter(|it| moot.contains(&it.code.as_str()))
+        status.warnings.iter_mut().filter(|it| superseded.contains(&it.code.as_str()))
     {
         "Resolve the quorum loss first: `outlast recovery status`.".clone_into(next);
         if code == codes::NODE_SILENT.id && !detail.contains("not replaced") {

@@ -29,12 +29,12 @@ pub(super) async fn run(service: Arc<BackupService>, hub: Arc<Hub>) {
 async fn poll(service: &BackupService, hub: &Hub) {
     let (node, gate, mut unconfirmed) = (&service.node, hub.gate(), None);
     loop {
-        let (state, asked) = (gate.state().borrow().clone(), node.platform().clock.monotonic());
+        let (state, sent_at) = (gate.state().borrow().clone(), node.platform().clock.monotonic());
         let outcome = read(service, hub.name(), &state).await;
         let was_open = gate.is_open();
         match outcome {
             Ok(record) => {
-                gate.observe(&record, asked);
+                gate.observe(&record, sent_at);
                 unconfirmed = None;
             }
             Err(why) if !was_open => {

@@ -170,7 +170,7 @@ impl Host for NodeHost<'_> {
 
     async fn follow(&self, record: &Record, is_final: bool) -> Result<Option<StandbyCut>, Failure> {
         let task = if is_final { Task::Finish(()) } else { Task::Follow(()) };
-        let mut reports = self.service.ask_stagers(&self.link.row, record, task).await;
+        let mut reports = self.service.call_stagers(&self.link.row, record, task).await;
         let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
         // The owner's first snapshot is still being uploaded.
         let error = error.filter(|error| is_final || error.code() != &codes::NO_RESTORE_POINT);
@@ -194,7 +194,7 @@ impl Host for NodeHost<'_> {
         {
             return Err(OperationError::Superseded(row.hub.clone()).into());
         }
-        let reports = service.ask_stagers(row, record, Task::Promote(transfer.cut.clone())).await;
+        let reports = service.call_stagers(row, record, Task::Promote(transfer.cut.clone())).await;
         let founders: Vec<u64> = reports.iter().filter(|(_, it)| it.is_done).map(|(node, _)| *node).collect();
         if founders.is_empty() {
             let error = reports.values().find_map(|report| OperationError::recorded(&report.error));

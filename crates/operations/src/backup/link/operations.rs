@@ -308,7 +308,7 @@ impl BackupService {
         if is_restored_elsewhere(&bucket, record).await? {
             return Err(OperationError::Superseded(hub.clone()));
         }
-        let reports = self.ask_stagers(row, record, Task::Status(())).await;
+        let reports = self.call_stagers(row, record, Task::Status(())).await;
         let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
         match error {
             Some(error) if error.code() == &codes::BACKUP_NEWER => return Err(error),

@@ -57,7 +57,7 @@ impl BackupService {
             id: write.instance,
             name: String::new(),
         });
-        let note = queued.trouble().map(|trouble| trouble.to_string()).unwrap_or_default();
+        let note = queued.fault().map(|error| error.to_string()).unwrap_or_default();
         Loss { requests: requests.collect(), note }
     }
 

@@ -99,7 +99,7 @@ impl BackupService {
         let mut held = standby.and_then(|it| Some((Timestamp::from(it.through?), it.indexes)));
         let (mut download, mut problem) = (None, recorded(&row.problem));
         if link.view.is_none() {
-            let reports = self.ask_stagers(row, record, Task::Status(())).await;
+            let reports = self.call_stagers(row, record, Task::Status(())).await;
             held = best_cut(&reports).map(|cut| (cut.complete_through(), cut.indexes));
             download = reports.values().map(|report| report.transferred).find(|it| it.total > 0);
             let mut errors = reports.values().filter_map(|report| recorded(&report.error));

@@ -137,10 +137,10 @@ async fn assign(service: &BackupService, link: &mut Link) -> Result<(), Operatio
         policy: hub.placement.clone(),
         volatile: false,
     };
-    let patience = service.node.config().peers.silence_max * STAGER_TIMEOUTS;
+    let timeout = service.node.config().peers.silence_max * STAGER_TIMEOUTS;
     let policy = hub.placement.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
     let is_eligible = |id: &u64| {
-        layout.absent.nodes.get(&NodeId(*id)).is_none_or(|it| layout.absent.at < it.since + patience)
+        layout.absent.nodes.get(&NodeId(*id)).is_none_or(|it| layout.absent.at < it.since + timeout)
             && layout.node(NodeId(*id)).is_some_and(|node| {
                 !node.witness && node.state == NodeState::Active && policy.bars(&node.fault_domain).is_none()
             })

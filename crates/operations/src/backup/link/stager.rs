@@ -137,7 +137,7 @@ impl Call {
 
 impl BackupService {
     /// Runs a task on each of the standby's nodes. Returns the reports that arrive in time, by node.
-    pub(super) async fn ask_stagers(
+    pub(super) async fn call_stagers(
         &self,
         row: &LinkRow,
         record: &Record,
@@ -174,8 +174,8 @@ impl BackupService {
     /// `None` if there is nothing to run, or an earlier task is still running.
     async fn run_stager_task(&self, stager: &Stager, call: &Call) -> Result<Option<Report>, OperationError> {
         let Some(task) = call.task.clone().filter(|task| *task != Task::Status(())) else { return Ok(None) };
-        let patience = if stager.last_report(call).cut.is_some() { STATUS_WAIT } else { Duration::ZERO };
-        let Ok(mut tables) = timeout(patience, Arc::clone(&stager.tables).lock_owned()).await else {
+        let wait_max = if stager.last_report(call).cut.is_some() { STATUS_WAIT } else { Duration::ZERO };
+        let Ok(mut tables) = timeout(wait_max, Arc::clone(&stager.tables).lock_owned()).await else {
             return Ok(None);
         };
         let (bucket, suffix, lineage) = (self.stores.bucket(&call.url)?, call.suffix(), call.lineage);

@@ -87,8 +87,8 @@ impl JobHost {
         }
         let outage = self.outage(&view, &self.node.layout().await?).await?;
         let available = hub.partition_ids().filter(|it| !outage.partitions.contains(it));
-        let asked: Vec<_> = available.map(|it| hub.ask_partition(it, operation.clone().into())).collect();
-        join_all(asked).await.into_iter().try_for_each(|reply| reply.map(drop))?;
+        let requests: Vec<_> = available.map(|it| hub.ask_partition(it, operation.clone().into())).collect();
+        join_all(requests).await.into_iter().try_for_each(|reply| reply.map(drop))?;
         Ok((view, outage))
     }
 }

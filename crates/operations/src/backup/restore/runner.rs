@@ -66,9 +66,9 @@ impl BackupService {
             return Ok(());
         }
         let (layout, founder) = (self.node.layout().await?, NodeId(job.node));
-        let patience = self.node.config().peers.silence_max * FOUNDER_TIMEOUTS;
+        let timeout = self.node.config().peers.silence_max * FOUNDER_TIMEOUTS;
         let is_lost =
-            layout.absent.nodes.get(&founder).is_some_and(|it| it.since + patience <= layout.absent.at);
+            layout.absent.nodes.get(&founder).is_some_and(|it| it.since + timeout <= layout.absent.at);
         if is_lost || layout.node(founder).is_none() {
             let (_, next, _) = self.fit(job.hub.clone(), &layout).await?;
             if next != founder {

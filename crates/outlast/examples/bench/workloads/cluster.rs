@@ -42,9 +42,9 @@ async fn sequences(client: &Client, total: usize) -> anyhow::Result<()> {
 }
 
 /// The index of the node that leads the only partition.
-fn leader(nodes: &[Server], asked: usize) -> anyhow::Result<usize> {
+fn leader(nodes: &[Server], via: usize) -> anyhow::Result<usize> {
     until(|| {
-        let leader = listed(&nodes[asked])?.first().and_then(|partition| partition["leader"].as_u64());
+        let leader = listed(&nodes[via])?.first().and_then(|partition| partition["leader"].as_u64());
         Ok(leader.and_then(|leader| usize::try_from(leader).ok()?.checked_sub(1)))
     })
 }
@@ -55,12 +55,12 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let (led, messages) = cost(&nodes[leader(&nodes, 0)?]).await?;
     let moved = moves(&nodes).await?;
     let lost = losses(&mut nodes).await?;
-    let told = format!(
+    let summary = format!(
         "leader {led:.3} ms CPU each, {:.0} % of what one node does with it ({alone:.3} ms) · {messages:.2} messages a commit · longest call while the leader moves {moved:.0?} · after it is killed {lost:.0?}",
         100.0 * alone / led
     );
-    anyhow::ensure!(messages <= MESSAGES_MAX, "more than {MESSAGES_MAX} messages a commit: {told}");
-    Ok(told)
+    anyhow::ensure!(messages <= MESSAGES_MAX, "more than {MESSAGES_MAX} messages a commit: {summary}");
+    Ok(summary)
 }
 
 /// Starts orchestrations sequentially and returns the highest latency.

@@ -94,12 +94,12 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     }
     let alone = status_alone(&mut nodes)?;
     took.sort_unstable();
-    let told = format!(
+    let summary = format!(
         "{STARTS} starts acknowledged after p50 {:.2?}, p99 {:.2?}, at most {:.2?}, in {KILLS} kills · {lost} of {total} lost · status with two of three nodes gone {alone:.2?}",
         took[KILLS / 2],
         took[KILLS * 99 / 100 - 1],
         took[KILLS - 1]
     );
-    anyhow::ensure!(lost == 0, "acknowledged instances are gone: {told}");
-    Ok(told)
+    anyhow::ensure!(lost == 0, "acknowledged instances are gone: {summary}");
+    Ok(summary)
 }

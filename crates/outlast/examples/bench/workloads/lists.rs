@@ -26,8 +26,8 @@ async fn quick(_: Context, fails: bool) -> Result<u32, Failure> {
 }
 
 pub(super) fn instances() -> usize {
-    let asked = std::env::var("OUTLAST_BENCH_INSTANCES").ok().and_then(|count| count.parse().ok());
-    asked.unwrap_or(INSTANCES)
+    let requested = std::env::var("OUTLAST_BENCH_INSTANCES").ok().and_then(|count| count.parse().ok());
+    requested.unwrap_or(INSTANCES)
 }
 
 pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
@@ -37,7 +37,7 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     let filled = resident(&server)?;
     // Rows still cached from writing would hide a page's reads.
     server.restart()?;
-    let mut told = format!("{instances} instances");
+    let mut summary = format!("{instances} instances");
     let pages = [
         ("all", "limit=100", ROWS_OF_A_PAGE_MAX),
         ("failed", "limit=100&status=failed", ROWS_OF_A_PAGE_MAX),
@@ -46,14 +46,14 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     ];
     for (name, query, rows_max) in pages {
         let path = format!("/api/v1/hubs/default/instances?{query}");
-        let (rows, time) = look(&server, &path)?;
+        let (rows, time) = measure_once(&server, &path)?;
         anyhow::ensure!(rows <= rows_max, "the page {name} reads {rows} rows, more than {rows_max}");
-        told += &format!(" · {name} {rows} rows {time:.1?}");
+        summary += &format!(" · {name} {rows} rows {time:.1?}");
     }
-    let (rows, time) = look(&server, "/api/v1/status")?;
+    let (rows, time) = measure_once(&server, "/api/v1/status")?;
     anyhow::ensure!(rows <= ROWS_OF_COUNTS_MAX, "counts read {rows} rows, more than {ROWS_OF_COUNTS_MAX}");
     let after = resident(&server)?;
-    Ok(format!("{told} · counts {rows} rows {time:.1?} · RSS {filled:.0} MiB, {after:.0} after a restart"))
+    Ok(format!("{summary} · counts {rows} rows {time:.1?} · RSS {filled:.0} MiB, {after:.0} after a restart"))
 }
 
 pub(super) async fn fill(server: &Server, instances: usize) -> anyhow::Result<()> {
@@ -75,7 +75,7 @@ pub(super) async fn fill(server: &Server, instances: usize) -> anyhow::Result<()
 }
 
 /// Returns the rows read and the duration of a query with cold caches.
-fn look(server: &Server, path: &str) -> anyhow::Result<(u64, Duration)> {
+fn measure_once(server: &Server, path: &str) -> anyhow::Result<(u64, Duration)> {
     let before = server.counter(ROWS_READ)?;
     let began = Instant::now();
     let answer = server.get(path)?;

@@ -60,12 +60,12 @@ pub(crate) async fn run(server: Server) -> anyhow::Result<String> {
     let first = start()?;
     let id = client.start(long, 0).await?.id().to_owned();
     until_half(&client, &id, 1).await?;
-    let kept = look(&server, &client, &id).await?;
+    let kept = measure_once(&server, &client, &id).await?;
     client.raise(&id, "go", 0).await?;
     until_half(&client, &id, 2).await?;
     first.stop().await;
     let second = start()?;
-    let afresh = look(&server, &client, &id).await?;
+    let fresh = measure_once(&server, &client, &id).await?;
     let (encoded, turns) = (server.counter(ENCODED)?, server.counter(TURNS)?);
     let events = client.history(&id).await?.len();
     client.raise(&id, "go", 0).await?;
@@ -73,9 +73,9 @@ pub(crate) async fn run(server: Server) -> anyhow::Result<String> {
     second.stop().await;
     anyhow::ensure!(events >= EVENTS, "{events} events, fewer than {EVENTS}");
     anyhow::ensure!(kept.copied == 0, "{} bytes of history for a worker that has the code", kept.copied);
-    let whole = afresh.copied / u64::try_from(events)?;
+    let whole = fresh.copied / u64::try_from(events)?;
     anyhow::ensure!((1..=EVENT_BYTES_MAX).contains(&whole), "{whole} bytes of history for each event");
-    for turn in [kept, afresh] {
+    for turn in [kept, fresh] {
         // `OrchestratorStarted` and the event that was raised.
         anyhow::ensure!(turn.encoded == 2, "{} events encoded for one that was new", turn.encoded);
         let rest = turn.sent - turn.copied;
@@ -91,8 +91,8 @@ pub(crate) async fn run(server: Server) -> anyhow::Result<String> {
         "{events} events · a turn sends {} bytes and takes {:.1?}, with a new worker {:.2} MB and {:.0?} · {turns} turns in all",
         kept.sent,
         kept.took,
-        afresh.sent as f64 / 1e6,
-        afresh.took
+        fresh.sent as f64 / 1e6,
+        fresh.took
     ))
 }
 
@@ -107,7 +107,7 @@ async fn until_half(client: &Client, id: &str, half: u32) -> anyhow::Result<()> 
 }
 
 /// Triggers and measures a turn that does nothing.
-async fn look(server: &Server, client: &Client, id: &str) -> anyhow::Result<Turn> {
+async fn measure_once(server: &Server, client: &Client, id: &str) -> anyhow::Result<Turn> {
     let until = Instant::now() + HALF_MAX;
     let read = || -> anyhow::Result<[u64; 3]> {
         Ok([server.counter(SENT)?, server.counter(COPIED)?, server.counter(ENCODED)?])

@@ -16,7 +16,7 @@ use crate::process::Server;
 /// Duration of the baseline latency measurement.
 const CALM: Duration = Duration::from_secs(5);
 /// Polling without a pause would take a core from the servers.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Partitions on the replaced node. Exceeds the limits on concurrent moves and large snapshot transfers.
 const PARTITIONS: usize = 18;
 /// Snapshot bytes that a node has received.
@@ -71,8 +71,8 @@ async fn arrival(nodes: &[Server], to: usize, before: u64) -> Moved {
 
 /// Whether a partition has a replica placed on the node with this index. Node ids start at 1.
 fn is_on(partition: &Value, place: usize) -> bool {
-    let is_there = |replica: &Value| replica["node"].as_u64() == Some(place as u64 + 1);
-    partition["replicas"].as_array().is_some_and(|replicas| replicas.iter().any(is_there))
+    let is_on_node = |replica: &Value| replica["node"].as_u64() == Some(place as u64 + 1);
+    partition["replicas"].as_array().is_some_and(|replicas| replicas.iter().any(is_on_node))
 }
 
 /// Whether a partition's voters are exactly its three placed replicas.
@@ -84,11 +84,11 @@ fn has_settled(partition: &Value) -> bool {
     (replicas.len(), voters.len()) == (3, 3) && replicas.iter().all(|it| voters.contains(&it["replica"]))
 }
 
-async fn until(node: &Server, what: &str, is_so: impl Fn(&[Value]) -> bool) -> anyhow::Result<()> {
-    let (began, mut looks) = (Instant::now(), tokio::time::interval(LOOK_EVERY));
-    while !is_so(&listed(node)?) {
+async fn until(node: &Server, what: &str, predicate: impl Fn(&[Value]) -> bool) -> anyhow::Result<()> {
+    let (began, mut ticker) = (Instant::now(), tokio::time::interval(POLL_INTERVAL));
+    while !predicate(&listed(node)?) {
         anyhow::ensure!(began.elapsed() < WAIT, "not within {WAIT:?}: {what}");
-        looks.tick().await;
+        ticker.tick().await;
     }
     Ok(())
 }
@@ -146,11 +146,11 @@ async fn measure(
     fill(&client, values, value_bytes).await?;
     // The tables are still absorbing the fill, which would inflate the baseline.
     slowest_during(&client, tokio::time::sleep(CALM)).await?;
-    let (calm, ()) = slowest_during(&client, tokio::time::sleep(CALM)).await?;
+    let (baseline, ()) = slowest_during(&client, tokio::time::sleep(CALM)).await?;
     let (busy, beside_calls) = slowest_during(&client, first).await?;
     let ((_, beside_calls), (megabytes, alone)) = (beside_calls?, second.await?);
     worker.stop().await;
     Ok(format!(
-        "{megabytes:.0} MB at {alone:.0} MB/s, and {beside_calls:.0} beside calls · slowest of a hundred sequences {calm:.1?}, and {busy:.1?} meanwhile"
+        "{megabytes:.0} MB at {alone:.0} MB/s, and {beside_calls:.0} beside calls · slowest of a hundred sequences {baseline:.1?}, and {busy:.1?} meanwhile"
     ))
 }

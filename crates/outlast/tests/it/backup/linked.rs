@@ -68,20 +68,20 @@ fn orders_survive_switchover_failover_and_failback_and_the_receipt_equals_the_lo
     cluster.is_at_rest();
     let (east, mut west) = (cluster.nodes[1].server(), Server::start_with(&store.0.join("west"), EVENTS));
     store.link(east, &west);
-    let told = refused(&west, "--hub orders instance start unhandled", "OL-6030");
-    assert!(told.contains("east.example:4001"), "{told}");
+    let output = refused(&west, "--hub orders instance start unhandled", "OL-6030");
+    assert!(output.contains("east.example:4001"), "{output}");
     wait_for_probe(east, "200");
     wait_for_probe(&west, "503");
 
     let program =
         |role: &str| Program::start(python("link_orders.py").args([role, &east.grpc(), &west.grpc()]));
     let (_workers, mut orders) = (program("work"), Orders(program("place")));
-    orders.0.tell("run");
+    orders.0.write_line("run");
     orders.advance(3);
     switch_over(&west);
     // Only the worker that waited on the standby can complete these.
     orders.advance(3);
-    orders.0.tell("stop");
+    orders.0.write_line("stop");
     orders.0.wait_for_lines(1, "stopped");
     wait_for_probe(&west, "200");
     wait_for_probe(east, "503");
@@ -91,7 +91,7 @@ fn orders_survive_switchover_failover_and_failback_and_the_receipt_equals_the_lo
     // The owner acknowledges orders that it cannot archive, and then dies.
     store.set("down");
     let acknowledged = orders.advance(0) + 3;
-    (0..3).for_each(|_| orders.0.tell("add"));
+    (0..3).for_each(|_| orders.0.write_line("add"));
     orders.0.wait_for_lines(acknowledged, "acknowledged");
     west.signal("KILL");
     store.set("up");
@@ -154,7 +154,7 @@ fn an_owner_serves_only_while_it_can_confirm_its_ownership() {
         |files| *files == 0,
     );
 
-    // With a lease, a running owner stops by itself, until an operator overrides that.
+    // With a lease, a running owner stops automatically, until an operator overrides that.
     let north = Server::start_with(&store.0.join("north"), &[("OUTLAST_LINK__LEASE", "3s")]);
     east.signal("STOP");
     run(&north, &format!("link create orders --no-wait --from {}", store.url()));

@@ -124,16 +124,16 @@ fn a_backup_problem_is_one_event_for_the_hub() {
     wait_for_events("verification_failed recovered");
 
     // A file in place of the directory makes the uploads of every partition fail.
-    let (data, aside) = (store.join("data"), scratch.join("aside"));
+    let (data, moved_path) = (store.join("data"), scratch.join("aside"));
     server.signal("STOP");
-    std::fs::rename(&data, &aside).unwrap();
+    std::fs::rename(&data, &moved_path).unwrap();
     std::fs::write(&data, "").unwrap();
     server.signal("CONT");
     (0..8).for_each(|number| start(&server, "orders", &format!("late-{number}")));
     wait_for_events("verification_failed recovered lagging");
     server.signal("STOP");
     std::fs::remove_file(&data).unwrap();
-    std::fs::rename(&aside, &data).unwrap();
+    std::fs::rename(&moved_path, &data).unwrap();
     server.signal("CONT");
     wait_for_events("verification_failed recovered lagging recovered");
 }

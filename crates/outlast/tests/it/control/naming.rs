@@ -27,7 +27,7 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
     assert_eq!(
         cluster.ask(0, &resolve)["as_of"],
         last["as_of"],
-        "it is no younger than the catalog's last word"
+        "it is no newer than the last catalog contact"
     );
 }
 

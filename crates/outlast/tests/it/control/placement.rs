@@ -10,7 +10,7 @@ const DOMAIN: &str = "OUTLAST_LOCATION__FAULT_DOMAIN";
 
 /// Waits until each partition has exactly these voters and this leader.
 fn is_on<const N: usize>(cluster: &Cluster, nodes: [u64; N], leader: u64) {
-    let is_there = |partition: &Value| {
+    let is_placed = |partition: &Value| {
         let (Some(replicas), Some(voters)) =
             (partition["replicas"].as_array(), partition["voters"].as_array())
         else {
@@ -21,7 +21,7 @@ fn is_on<const N: usize>(cluster: &Cluster, nodes: [u64; N], leader: u64) {
         voters.len() == nodes.len() && nodes.iter().all(votes_on) && partition["leader"] == leader
     };
     cluster.ask_until(0, &["partition", "list", "default"], |listed| {
-        listed["partitions"].as_array().is_some_and(|all| all.iter().all(is_there))
+        listed["partitions"].as_array().is_some_and(|all| all.iter().all(is_placed))
     });
 }
 
@@ -36,20 +36,23 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
     cluster.is_at_rest();
     let ask = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
     let is_refused = |line: &str, why: &str| {
-        let said = cluster.ask_in_vain(0, &line.split(' ').collect::<Vec<_>>(), 1);
-        assert!(said.contains(why), "{said}");
+        let output = cluster.ask_expecting_exit(0, &line.split(' ').collect::<Vec<_>>(), 1);
+        assert!(output.contains(why), "{output}");
     };
     assert_eq!(ask("node show n1")["labels"]["disk"], "nvme");
     is_refused("hub create default --invalid-domain /usa", "no node is in /usa");
     is_refused("hub create default --required-domain /us", r#""n1" is outside the required domains"#);
     is_refused("hub create default --replicas 5 --replicas-min 5", "cannot be placed");
-    let said = cluster.ask_in_vain(0, &["hub", "create", "default", "--replicas-min", "4"], 2);
-    assert!(said.contains("must be 1 to its 3 replicas"), "{said}");
+    let output = cluster.ask_expecting_exit(0, &["hub", "create", "default", "--replicas-min", "4"], 2);
+    assert!(output.contains("must be 1 to its 3 replicas"), "{output}");
     ask("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
     is_on(&cluster, [1, 2, 3], 2);
     // Until the leader has reported its voters, the command fails for another reason.
     let add = ["partition", "add-replica", "default", "0", "--on", "n4", "--instead-of", "n3"];
-    until_it_is(|| cluster.ask_in_vain(0, &add, 1), |said| said.contains("n4 is outside the required"));
+    until_it_is(
+        || cluster.ask_expecting_exit(0, &add, 1),
+        |output| output.contains("n4 is outside the required"),
+    );
 
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
@@ -67,7 +70,8 @@ fn replica_count_grows_and_shrinks_while_orders_finish_once() {
     let cluster = Cluster::of_each(&[&[(DOMAIN, "/eu/a")], &[(DOMAIN, "/eu/b")], &[(DOMAIN, "/eu/c")]]);
     cluster.is_at_rest();
     let ask = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
-    let why_not = |line: &str, exit| cluster.ask_in_vain(0, &line.split(' ').collect::<Vec<_>>(), exit);
+    let why_not =
+        |line: &str, exit| cluster.ask_expecting_exit(0, &line.split(' ').collect::<Vec<_>>(), exit);
     ask("hub create default --partitions 2 --replicas 1 --preferred-leader-domain /eu/b");
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
@@ -93,7 +97,7 @@ fn replica_count_grows_and_shrinks_while_orders_finish_once() {
     let file = scratch.join("cluster.toml");
     std::fs::write(&file, "[hubs.default]\nreplicas = 1\n").expect("it is written");
     let plan =
-        || cluster.ask(0, &["cluster", "apply", file.to_str().expect("a path of text")])["changes"].clone();
+        || cluster.ask(0, &["cluster", "apply", file.to_str().expect("a UTF-8 path")])["changes"].clone();
     let changes = plan();
     assert!(changes[0]["verb"] == "set-replication" && changes[0]["danger"].is_string(), "{changes}");
     ask("hub replicate default --replicas 1 --force");
@@ -124,7 +128,7 @@ fn replica_count_grows_and_shrinks_while_orders_finish_once() {
 fn plan_creates_hubs_within_the_capacity_left_by_its_other_changes() {
     let (cluster, scratch) = (Cluster::of_three_with(&[]), Scratch::new());
     let file = scratch.join("cluster.toml");
-    let apply = ["cluster", "apply", file.to_str().expect("a path of text")];
+    let apply = ["cluster", "apply", file.to_str().expect("a UTF-8 path")];
     let wanted = |replicas: u32| {
         let hubs = "[hubs.a]\npartitions = 4\nreplicas_min = 3\n[hubs.b]\npartitions = 4\nreplicas_min = 3\n";
         let text = format!("{hubs}[nodes.n3]\ncapacity = {{ replicas = {replicas} }}\n");
@@ -133,8 +137,8 @@ fn plan_creates_hubs_within_the_capacity_left_by_its_other_changes() {
     let listed = cluster.ask_until(0, &["node", "show", "n3"], |node| node["replicas"] != 0);
     let has = u32::try_from(listed["replicas"].as_u64().expect("a count")).expect("a few");
     wanted(has + 7);
-    let said = cluster.ask_in_vain(0, &apply, 1);
-    assert!(said.contains(r#""n3" is full"#), "{said}");
+    let output = cluster.ask_expecting_exit(0, &apply, 1);
+    assert!(output.contains(r#""n3" is full"#), "{output}");
     wanted(has + 8);
     assert_eq!(cluster.ask(0, &apply)["changes"].as_array().map(Vec::len), Some(3));
 }

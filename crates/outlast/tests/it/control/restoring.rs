@@ -55,12 +55,12 @@ fn node_joins_under_a_new_ca_after_the_only_ca_key_is_lost() {
 fn nodes_that_all_moved_need_the_new_addresses_only_once() {
     let (mut cluster, addresses) = (with_an_order(), [free(), free(), free()]);
     let moved: Vec<_> = (1..).zip(&addresses).map(|(id, address)| format!("{id}={address}")).collect();
-    for told in [Some(moved.join(",")), None] {
+    for peers in [Some(moved.join(",")), None] {
         (0..3).for_each(|node| cluster.kill(node));
         for (node, address) in cluster.nodes.iter_mut().zip(&addresses) {
             let mut command = outlast();
             command.env("OUTLAST_PEERS__ADVERTISE", address);
-            command.envs(told.iter().map(|moved| ("OUTLAST_PEERS__MOVED", moved)));
+            command.envs(peers.iter().map(|moved| ("OUTLAST_PEERS__MOVED", moved)));
             node.start_as(command, &[]);
         }
         for node in 0..3 {
@@ -79,10 +79,10 @@ fn replica_that_the_partition_needs_is_not_evicted() {
     let mut cluster = with_an_order();
     cluster.kill(2);
     let rebuild = ["partition", "rebuild", "default", "0", "--on", "n2", "--dry-run"];
-    let said = || {
-        let mut asked = cluster.nodes[0].server().outlast(&rebuild);
-        asked.ended();
-        asked.transcript()
+    let output = || {
+        let mut program = cluster.nodes[0].server().outlast(&rebuild);
+        program.ended();
+        program.transcript()
     };
-    until_it_is(said, |said| said.contains("only 1 of the 2 others are reachable"));
+    until_it_is(output, |output| output.contains("only 1 of the 2 others are reachable"));
 }

@@ -37,7 +37,7 @@ fn cluster_workers_authenticate_and_viewers_need_not() {
     let hub = || shell(&scratch.join(""), &server, "outlast hub show default -o wide").succeeded();
     until_it_is(hub, |hub| hub.contains("/shop: "));
     // ^C: a verdict would wait until the cluster survives a fault.
-    demo.tell("\u{3}");
+    demo.write_line("\u{3}");
     demo.failed_with(130);
 }
 
@@ -46,12 +46,12 @@ fn one_key_kills_the_node_and_another_asks_for_the_verdict() {
     let scratch = Scratch::new();
     let mut demo = at_a_terminal(&scratch, "1");
     demo.wait_for("a finished order", |line| orders(line).filter(|(finished, _)| *finished > 0));
-    demo.tell("k");
+    demo.write_line("k");
     demo.wait_for("the node is back", |line| line.contains("here-1 back after").then_some(()));
     let (finished, in_flight) = demo.wait_for("the next picture", orders);
     // One start may have been in flight at the kill, and the verdict needs a response to a later one.
     demo.wait_for("new orders", |line| orders(line).filter(|(now, _)| *now > finished + in_flight + 1));
-    demo.tell("q");
-    let said = demo.succeeded();
-    assert!(said.contains("verdict: PASS · 1 fault"), "{said}");
+    demo.write_line("q");
+    let output = demo.succeeded();
+    assert!(output.contains("verdict: PASS · 1 fault"), "{output}");
 }

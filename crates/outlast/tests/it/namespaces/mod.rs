@@ -18,18 +18,18 @@ use std::time::Duration;
 use crate::cluster::{Cluster, ORDERS, Reached, Shop};
 use crate::program::{Program, given};
 use crate::server::Server;
-use wires::{Weather, Wires};
+use wires::{NetworkConditions, Wires};
 
 /// The peer port.
 const PEERS: u16 = 4003;
 
-fn bad_weather() -> Weather {
-    Weather { delay: Duration::from_millis(1)..Duration::from_millis(9), lost: 10, doubled: 10 }
+fn degraded_network() -> NetworkConditions {
+    NetworkConditions { delay: Duration::from_millis(1)..Duration::from_millis(9), lost: 10, doubled: 10 }
 }
 
 /// A three-node cluster under these network conditions.
-fn cluster(weather: Weather) -> (Wires, Cluster) {
-    let wires = Wires::new(3, weather);
+fn cluster(conditions: NetworkConditions) -> (Wires, Cluster) {
+    let wires = Wires::new(3, conditions);
     let reached = [0, 1, 2].map(|host| Reached {
         address: format!("{}:{PEERS}", Wires::address(host)),
         proxy: None,
@@ -47,7 +47,7 @@ fn a_cluster_finishes_all_orders_once_through_five_minutes_of_faults() {
 
 #[test]
 fn orders_finish_once_over_bad_links_while_one_node_is_paused_and_another_killed() {
-    let (wires, mut cluster) = cluster(bad_weather());
+    let (wires, mut cluster) = cluster(degraded_network());
     let mut shop = Shop::open(&cluster, (1, 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     cluster.nodes[0].signal("STOP");
@@ -65,7 +65,7 @@ fn orders_finish_once_over_bad_links_while_one_node_is_paused_and_another_killed
 
 #[test]
 fn orders_finish_once_through_one_way_partitions_and_clock_jumps() {
-    let (wires, cluster) = cluster(bad_weather());
+    let (wires, cluster) = cluster(degraded_network());
     let mut shop = Shop::open(&cluster, (0, 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     wires.cut(0, 1, true);
@@ -93,7 +93,7 @@ fn warns(status: &serde_json::Value, code: &str) -> bool {
 
 #[test]
 fn a_leader_whose_clock_is_an_hour_ahead_uses_its_peers_time() {
-    let (wires, mut cluster) = cluster(bad_weather());
+    let (wires, mut cluster) = cluster(degraded_network());
     let mut shop = Shop::open(&cluster, (1, 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     cluster.kill(0);
@@ -117,7 +117,7 @@ fn a_leader_whose_clock_is_an_hour_ahead_uses_its_peers_time() {
 
 #[test]
 fn a_node_whose_clock_is_behind_runs_schedules_on_its_peers_time() {
-    let (wires, cluster) = cluster(bad_weather());
+    let (wires, cluster) = cluster(degraded_network());
     cluster.has_leaders();
     wires.set_clock(2, -300);
     until_warned(&cluster, 2, "OL-1032");
@@ -142,7 +142,7 @@ fn inject(server: &Server, calls: &str, fault: &str) -> Program {
 
 #[test]
 fn orders_continue_when_one_nodes_disk_fails_to_sync() {
-    let (_wires, mut cluster) = cluster(bad_weather());
+    let (_wires, mut cluster) = cluster(degraded_network());
     let mut shop = Shop::open(&cluster, (1, 2));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     let mut fails = fail_a_sync(&cluster, 0);
@@ -160,7 +160,7 @@ fn orders_continue_when_one_nodes_disk_fails_to_sync() {
 
 #[test]
 fn orders_continue_when_one_nodes_disk_is_full() {
-    let (_wires, mut cluster) = cluster(bad_weather());
+    let (_wires, mut cluster) = cluster(degraded_network());
     cluster.stop(0);
     let data = cluster.nodes[0].data.clone();
     let small = "mv \"$1\" \"$1.old\" && mkdir \"$1\" && mount -t tmpfs -o size=512m,mode=700 none \"$1\" && cp -a \"$1.old/.\" \"$1\"";

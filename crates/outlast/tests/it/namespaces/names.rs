@@ -5,7 +5,7 @@
 use std::process::Command;
 
 use super::wires::Wires;
-use super::{PEERS, bad_weather};
+use super::{PEERS, degraded_network};
 use crate::cluster::{Cluster, Reached};
 use crate::program::Program;
 use crate::scratch::Scratch;
@@ -13,7 +13,7 @@ use crate::until::until_it_is;
 
 #[test]
 fn nodes_reconnect_despite_a_dead_dns_server_and_unresolvable_names() {
-    let (wires, etc, dead) = (Wires::new(3, bad_weather()), Scratch::new(), Wires::address(3));
+    let (wires, etc, dead) = (Wires::new(3, degraded_network()), Scratch::new(), Wires::address(3));
     // Must precede the mounts: it fails outside `cargo xtask test`, where they would affect the real machine.
     let reached = [0, 1, 2].map(|host| Reached {
         address: format!("n{host}.test:{PEERS}"),

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::wires::Weather;
+use super::wires::NetworkConditions;
 use super::{cluster, first_leads, until_warned};
 use crate::cluster::{Node, Shop};
 use crate::program::{Program, python};
@@ -12,14 +12,14 @@ use crate::until::until_it_is;
 
 const LINK_BYTES_A_SECOND: u32 = 3_000_000;
 
-fn fair_weather() -> Weather {
+fn healthy_network() -> NetworkConditions {
     let delay = Duration::from_millis(2);
-    Weather { delay: delay..delay, lost: 0, doubled: 0 }
+    NetworkConditions { delay: delay..delay, lost: 0, doubled: 0 }
 }
 
 #[test]
 fn burst_of_large_values_over_narrow_links_does_not_depose_another_hubs_leader() {
-    let (wires, cluster) = cluster(fair_weather());
+    let (wires, cluster) = cluster(healthy_network());
     cluster.ask(0, &["hub", "create", "heavy", "--partitions", "16"]);
     cluster.move_leaders("n1");
     let probes = ["a", "b", "c", "d", "e", "f", "g", "h"];
@@ -40,7 +40,7 @@ fn burst_of_large_values_over_narrow_links_does_not_depose_another_hubs_leader()
 
 #[test]
 fn node_with_slow_links_gives_up_leadership() {
-    let (wires, cluster) = cluster(fair_weather());
+    let (wires, cluster) = cluster(healthy_network());
     cluster.ask_until(1, &["partition", "list", "default"], first_leads);
     wires.detain(0, Duration::from_millis(300));
     let shop = Shop::open(&cluster, (1, 2));
@@ -54,7 +54,7 @@ fn node_with_slow_links_gives_up_leadership() {
 
 #[test]
 fn nodes_relay_through_a_third_when_their_link_drops_large_packets() {
-    let (wires, mut cluster) = cluster(fair_weather());
+    let (wires, mut cluster) = cluster(healthy_network());
     cluster.move_leaders("n1");
     wires.limit_packets(1, 0, 1_400);
     let input = format!("{:?}", "x".repeat(3_000));

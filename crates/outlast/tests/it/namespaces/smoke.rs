@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::{Duration, Instant};
 
 use super::wires::Wires;
-use super::{bad_weather, cluster, fail_a_sync};
+use super::{cluster, degraded_network, fail_a_sync};
 use crate::cluster::{Cluster, ORDERS, Shop, orders};
 
 /// No round starts after this long.
@@ -19,7 +19,7 @@ const LASTS: Duration = Duration::from_secs(5 * 60);
 enum Fault {
     Killed,
     Stopped,
-    StandsStill,
+    Stall,
     SyncFails,
     /// The node's outgoing packets are dropped.
     Mute,
@@ -29,15 +29,8 @@ enum Fault {
     Apart,
 }
 
-const FAULTS: [Fault; 7] = [
-    Fault::Killed,
-    Fault::Stopped,
-    Fault::StandsStill,
-    Fault::SyncFails,
-    Fault::Mute,
-    Fault::Deaf,
-    Fault::Apart,
-];
+const FAULTS: [Fault; 7] =
+    [Fault::Killed, Fault::Stopped, Fault::Stall, Fault::SyncFails, Fault::Mute, Fault::Deaf, Fault::Apart];
 
 #[derive(Debug)]
 struct Round {
@@ -90,7 +83,7 @@ impl Round {
             Fault::Mute => [(victim, next), (victim, last)],
             Fault::Deaf => [(next, victim), (last, victim)],
             Fault::Apart => [(victim, next), (next, victim)],
-            Fault::StandsStill => {
+            Fault::Stall => {
                 cluster.nodes[victim].signal("STOP");
                 meanwhile();
                 return cluster.nodes[victim].signal("CONT");
@@ -120,7 +113,7 @@ impl Round {
 
 pub(super) fn run() {
     let seed = std::env::var("OUTLAST_SMOKE_SEED").unwrap_or_default();
-    let (began, (wires, mut cluster)) = (Instant::now(), cluster(bad_weather()));
+    let (began, (wires, mut cluster)) = (Instant::now(), cluster(degraded_network()));
     for number in (0..).take_while(|_| began.elapsed() < LASTS) {
         let round = Round::draw(&seed, number);
         println!("after {:.0?}: {round:?}", began.elapsed());

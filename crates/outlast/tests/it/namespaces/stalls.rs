@@ -2,7 +2,7 @@
 //!
 //! The parent module covers failing and full disks, and paused processes.
 
-use super::{bad_weather, cluster, first_leads, inject, until_warned, warns};
+use super::{cluster, degraded_network, first_leads, inject, until_warned, warns};
 use crate::cluster::{ORDERS, Shop};
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
@@ -19,7 +19,7 @@ fn hang_disk(server: &Server) -> Program {
 
 #[test]
 fn orders_continue_through_a_leader_whose_disk_hangs() {
-    let (_wires, mut cluster) = cluster(bad_weather());
+    let (_wires, mut cluster) = cluster(degraded_network());
     cluster.has_leaders();
     cluster.move_leaders("n1");
     let mut shop = Shop::open(&cluster, (1, 0));
@@ -38,7 +38,7 @@ fn orders_continue_through_a_leader_whose_disk_hangs() {
 
 #[test]
 fn node_with_a_slow_disk_gives_up_leadership() {
-    let (_wires, cluster) = cluster(bad_weather());
+    let (_wires, cluster) = cluster(degraded_network());
     cluster.ask_until(1, &["partition", "list", "default"], first_leads);
     let _slow = inject(cluster.nodes[0].server(), "fdatasync", "delay_enter=600ms");
     let shop = Shop::open(&cluster, (1, 0));
@@ -63,8 +63,8 @@ fn single_node_reports_a_hung_disk_and_recovers() {
 #[test]
 fn node_with_a_hung_disk_stops_on_request_and_loses_nothing() {
     let scratch = Scratch::new();
-    let hasty = &[("OUTLAST_NODE__DRAIN_TIMEOUT", "1s"), ("OUTLAST_STORAGE__STALL_AFTER", "1s")];
-    let mut server = Server::start_with(&scratch.join("data"), hasty);
+    let short_timeout = &[("OUTLAST_NODE__DRAIN_TIMEOUT", "1s"), ("OUTLAST_STORAGE__STALL_AFTER", "1s")];
+    let mut server = Server::start_with(&scratch.join("data"), short_timeout);
     server.ask(&["instance", "start", "unhosted", "--id", "before"]);
     let hangs = hang_disk(&server);
     server.signal("TERM");

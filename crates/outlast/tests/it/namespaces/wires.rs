@@ -32,7 +32,7 @@ const PACKETS_ALONE: i16 = 0x1001;
 
 /// Network conditions. They are drawn per packet, which also reorders packets.
 #[derive(Debug, Clone)]
-pub(super) struct Weather {
+pub(super) struct NetworkConditions {
     /// One-way latency.
     pub(super) delay: Range<Duration>,
     /// Packets dropped per thousand.
@@ -55,19 +55,19 @@ pub(super) struct Wires {
     scratch: Scratch,
     /// A program in each host's network keeps it alive.
     keepers: Vec<Program>,
-    air: Arc<Air>,
+    air: Arc<SharedNetwork>,
 }
 
 #[derive(Debug)]
-struct Air {
-    inside: Mutex<Inside>,
+struct SharedNetwork {
+    inside: Mutex<Inner>,
     /// Notified when a packet is queued.
     moved: Condvar,
 }
 
 #[derive(Debug)]
-struct Inside {
-    weather: Weather,
+struct Inner {
+    conditions: NetworkConditions,
     /// Cut links, as source and destination.
     cut: Vec<(usize, usize)>,
     /// The MTU of each link that has a limit.
@@ -78,12 +78,12 @@ struct Inside {
     byte_takes: Duration,
     busy: BTreeMap<(usize, usize), Instant>,
     /// Packets in flight with their destinations, by arrival time and sequence.
-    on_the_way: BTreeMap<(Instant, u64), (usize, Vec<u8>)>,
+    in_flight: BTreeMap<(Instant, u64), (usize, Vec<u8>)>,
     drawn: u64,
     counts: Counts,
 }
 
-impl Inside {
+impl Inner {
     /// A deterministic pseudo-random number.
     fn draw(&mut self, below: u64) -> u64 {
         self.drawn += 1;
@@ -105,27 +105,27 @@ impl Inside {
         {
             return;
         }
-        if self.draw(1_000) < self.weather.lost {
+        if self.draw(1_000) < self.conditions.lost {
             self.counts.lost += 1;
             return;
         }
         let Some(leaves) = self.leaves((from, to), packet) else { return };
         let leaves = leaves + [from, to].iter().filter_map(|host| self.detained.get(host)).sum::<Duration>();
-        let is_doubled = self.draw(1_000) < self.weather.doubled;
+        let is_doubled = self.draw(1_000) < self.conditions.doubled;
         self.counts.doubled += u64::from(is_doubled);
         for _ in 0..=u64::from(is_doubled) {
-            let Range { start, end } = self.weather.delay;
+            let Range { start, end } = self.conditions.delay;
             let spread = u64::try_from((end - start).as_micros()).expect("it is short");
             let arrives = leaves + start + Duration::from_micros(self.draw(spread.max(1)));
             let later = (arrives, u64::MAX);
-            self.counts.overtaken += u64::from(self.on_the_way.range(later..).next().is_some());
-            self.on_the_way.insert((arrives, self.drawn), (to, packet.to_owned()));
+            self.counts.overtaken += u64::from(self.in_flight.range(later..).next().is_some());
+            self.in_flight.insert((arrives, self.drawn), (to, packet.to_owned()));
         }
     }
 }
 
-impl Air {
-    fn lock(&self) -> MutexGuard<'_, Inside> {
+impl SharedNetwork {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
         // Every update leaves the state consistent, so poisoning is harmless.
         self.inside.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -146,18 +146,18 @@ impl Air {
 
     /// Delivers packets until all other references are dropped.
     fn deliver(self: &Arc<Self>, interfaces: &[Arc<File>]) {
-        let mut inside = self.lock();
+        let mut inner = self.lock();
         while Arc::strong_count(self) > 1 {
             let now = Instant::now();
-            let Some(first) = inside.on_the_way.first_entry() else {
-                let waited = self.moved.wait_timeout(inside, Duration::from_secs(1));
-                inside = waited.unwrap_or_else(PoisonError::into_inner).0;
+            let Some(first) = inner.in_flight.first_entry() else {
+                let waited = self.moved.wait_timeout(inner, Duration::from_secs(1));
+                inner = waited.unwrap_or_else(PoisonError::into_inner).0;
                 continue;
             };
             let arrives = first.key().0;
             if arrives > now {
-                let waited = self.moved.wait_timeout(inside, arrives - now);
-                inside = waited.unwrap_or_else(PoisonError::into_inner).0;
+                let waited = self.moved.wait_timeout(inner, arrives - now);
+                inner = waited.unwrap_or_else(PoisonError::into_inner).0;
                 continue;
             }
             let (to, packet) = first.remove();
@@ -170,27 +170,27 @@ impl Air {
 }
 
 impl Wires {
-    pub(super) fn new(hosts: usize, weather: Weather) -> Self {
-        let inside = Inside {
-            weather,
+    pub(super) fn new(hosts: usize, conditions: NetworkConditions) -> Self {
+        let inner = Inner {
+            conditions,
             cut: Vec::new(),
             mtu: BTreeMap::new(),
             detained: BTreeMap::new(),
             byte_takes: Duration::ZERO,
             busy: BTreeMap::new(),
-            on_the_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             drawn: 0,
             counts: Counts::default(),
         };
-        let air = Arc::new(Air { inside: Mutex::new(inside), moved: Condvar::new() });
-        let (keepers, interfaces): (Vec<_>, Vec<_>) = (0..hosts).map(connect).unzip();
+        let network = Arc::new(SharedNetwork { inside: Mutex::new(inner), moved: Condvar::new() });
+        let (holders, interfaces): (Vec<_>, Vec<_>) = (0..hosts).map(connect).unzip();
         for (host, interface) in interfaces.iter().cloned().enumerate() {
-            let air = Arc::clone(&air);
-            std::thread::spawn(move || air.listen(host, &interface));
+            let network = Arc::clone(&network);
+            std::thread::spawn(move || network.listen(host, &interface));
         }
-        let delivers = Arc::clone(&air);
+        let delivers = Arc::clone(&network);
         std::thread::spawn(move || delivers.deliver(&interfaces));
-        let wires = Self { scratch: Scratch::new(), keepers, air };
+        let wires = Self { scratch: Scratch::new(), keepers: holders, air: network };
         (0..hosts).for_each(|host| wires.set_clock(host, 0));
         wires
     }
@@ -220,9 +220,9 @@ impl Wires {
 
     /// Cuts or heals the link from one host to another, in that direction only.
     pub(super) fn cut(&self, from: usize, to: usize, is_cut: bool) {
-        let mut inside = self.air.lock();
-        inside.cut.retain(|link| *link != (from, to));
-        inside.cut.extend(is_cut.then_some((from, to)));
+        let mut inner = self.air.lock();
+        inner.cut.retain(|link| *link != (from, to));
+        inner.cut.extend(is_cut.then_some((from, to)));
     }
 
     /// Limits every link to `bytes` per second.
@@ -251,19 +251,19 @@ fn connect(host: usize) -> (Program, Arc<File>) {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let name = format!("wire{}", NEXT.fetch_add(1, Ordering::Relaxed));
     let interface = open_interface(&name).unwrap_or_else(|error| panic!("make an interface: {error}"));
-    let mut keeper = Command::new("unshare");
-    keeper.args(["--net", "sh", "-c", "ip link set lo up && echo up && exec cat"]);
-    let mut keeper = Program::start(&mut keeper);
-    keeper.wait_for_lines(1, "up");
-    ip(&["link", "set", &name, "netns", &keeper.id().to_string()]);
-    let there = Host { network: Some(keeper.id()), ..Host::default() };
+    let mut holder = Command::new("unshare");
+    holder.args(["--net", "sh", "-c", "ip link set lo up && echo up && exec cat"]);
+    let mut holder = Program::start(&mut holder);
+    holder.wait_for_lines(1, "up");
+    ip(&["link", "set", &name, "netns", &holder.id().to_string()]);
+    let there = Host { network: Some(holder.id()), ..Host::default() };
     let address = format!("{}/24", Wires::address(host));
     for words in [["address", "add", &address, "dev", &name], ["link", "set", "dev", &name, "up"]] {
         let mut command = Command::new("ip");
         command.args(words);
         Program::start(&mut there.run(command)).succeeded();
     }
-    (keeper, Arc::new(interface))
+    (holder, Arc::new(interface))
 }
 
 fn ip(words: &[&str]) {

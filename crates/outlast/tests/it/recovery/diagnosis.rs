@@ -112,11 +112,13 @@ fn a_lone_survivor_declares_quorum_loss_and_stays_readable() {
     survivor.ask(&words("partition restart default 0 --yes"));
     assert!(
         cluster
-            .ask_in_vain(0, &words("partition restart default 0 --on n2 --yes"), 1)
+            .ask_expecting_exit(0, &words("partition restart default 0 --on n2 --yes"), 1)
             .contains("unreachable")
     );
     stale_reads_work(survivor);
-    assert!(cluster.ask_in_vain(0, &words("audit list --max-age 1s"), UNAVAILABLE).contains("OL-4022"));
+    assert!(
+        cluster.ask_expecting_exit(0, &words("audit list --max-age 1s"), UNAVAILABLE).contains("OL-4022")
+    );
 
     cluster.start_again(1);
     cluster.start_again(2);

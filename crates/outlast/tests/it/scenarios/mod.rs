@@ -27,8 +27,8 @@ pub(crate) fn run(program: impl Fn() -> Command, scenario: &str) -> String {
 /// `OUTLAST_KILL_SEED` selects other calls.
 pub(crate) fn with_kills(program: impl Fn() -> Command, scenario: &str) {
     const END: &str = "ok after calls: ";
-    let said = run(&program, scenario);
-    let calls = said.lines().find_map(|line| line.strip_prefix(END)?.parse::<u64>().ok());
+    let output = run(&program, scenario);
+    let calls = output.lines().find_map(|line| line.strip_prefix(END)?.parse::<u64>().ok());
     let (calls, seed) = (calls.expect("it counts its calls"), std::env::var("OUTLAST_KILL_SEED").ok());
     let drawn = (0..KILLS).map(|kill| {
         let mut hasher = DefaultHasher::new();
@@ -44,7 +44,7 @@ pub(crate) fn with_kills(program: impl Fn() -> Command, scenario: &str) {
     let asks_for_a_kill = |line: &str| (line == "kill" || line.starts_with(END)).then_some(line == "kill");
     while program.wait_for("the scenario's end", asks_for_a_kill) {
         server.kill_and_restart();
-        program.tell("back");
+        program.write_line("back");
     }
     program.succeeded();
 }

@@ -18,10 +18,10 @@ fn has_ended(server: &Server, instance: &str) {
 
 #[test]
 fn worker_of_another_app_is_rejected_with_a_visible_reason() {
-    let (mut told, scratch) = (Receiver::start(), Scratch::new());
+    let (mut webhook, scratch) = (Receiver::start(), Scratch::new());
     let data = scratch.join("data");
     let mut command = dev(&data, "127.0.0.1:0", "127.0.0.1:0");
-    command.envs([("OUTLAST_EVENTS__SHOP__HUB", "default"), ("OUTLAST_EVENTS__SHOP__URL", told.url())]);
+    command.envs([("OUTLAST_EVENTS__SHOP__HUB", "default"), ("OUTLAST_EVENTS__SHOP__URL", webhook.url())]);
     command.env("OUTLAST_EVENTS__SHOP__SECRET", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
     let server = Server::ready(&data, Program::start(&mut command));
     let start = |id: &str| server.ask(&["instance", "start", "hello", "--id", id]);
@@ -47,7 +47,7 @@ fn worker_of_another_app_is_rejected_with_a_visible_reason() {
     laptop.wait_for("its log says whose the hub is", |line| {
         line.contains("is owned by shop, but this worker belongs to laptop").then_some(())
     });
-    told.wait_for("somebody was refused", |event| {
+    webhook.wait_for("somebody was refused", |event| {
         event["type"] == "outlast.lease.refused_worker" && event["data"]["from_app"] == "laptop"
     });
     start("b");

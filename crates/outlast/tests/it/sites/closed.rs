@@ -23,14 +23,15 @@ fn the_last_node_of_a_site_is_removed_and_nothing_waits_for_it() {
     assert_eq!(ask("node decommission n3 --yes")["state"], "removed");
 
     let removed = cluster.nodes[2].server();
-    crate::until::until_it_is(|| removed.status().to_string(), |said| said.contains("OL-5017"));
-    let said = cluster.ask_in_vain(2, &words("instance start order --queue-when-unreachable"), UNAVAILABLE);
-    assert!(said.contains("OL-5017"), "{said}");
+    crate::until::until_it_is(|| removed.status().to_string(), |output| output.contains("OL-5017"));
+    let output =
+        cluster.ask_expecting_exit(2, &words("instance start order --queue-when-unreachable"), UNAVAILABLE);
+    assert!(output.contains("OL-5017"), "{output}");
     assert_eq!(cluster.ask(2, &words("node queued list"))["queued"], serde_json::json!([]));
 
     assert!(ask("lease pause-failover default --for 1h")["failover_paused_until"].is_string());
     assert_eq!(ask("lease prefer default west")["preferred"], "west");
     ask("lease revoke default --site north");
-    let said = cluster.ask_in_vain(0, &words("lease prefer default north"), 2);
-    assert!(said.contains(r#"is at site "north"; known sites: "east", "west""#), "{said}");
+    let output = cluster.ask_expecting_exit(0, &words("lease prefer default north"), 2);
+    assert!(output.contains(r#"is at site "north"; known sites: "east", "west""#), "{output}");
 }

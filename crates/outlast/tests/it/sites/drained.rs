@@ -27,23 +27,25 @@ fn drained_site_hands_over_its_hub_and_receives_none_until_resumed() {
     ask(&["--hub", "other", "lease", "resume", "south"]);
     ask(&["hub", "delete", "other", "--yes"]);
     for slip in [&["resume", "wset"][..], &["revoke", "default", "--site", "wset"]] {
-        assert!(cluster.ask_in_vain(0, &[&["lease"], slip].concat(), 2).contains("no node is at site"));
+        assert!(
+            cluster.ask_expecting_exit(0, &[&["lease"], slip].concat(), 2).contains("no node is at site")
+        );
     }
     let dry = of_default(&ask(&["lease", "drain", "west", "--dry-run"]));
     assert_eq!(dry["moved"]["go"], true, "{dry}");
     has_one_owner(&cluster, "west");
     let drained = of_default(&ask(&["lease", "drain", "west"]));
     assert_eq!(drained["drained"], json!(["west"]), "{drained}");
-    let heir = drained["owner"].as_str().unwrap_or_default();
-    assert!(["east", "south"].contains(&heir), "{drained}");
-    has_one_owner(&cluster, heir);
+    let successor = drained["owner"].as_str().unwrap_or_default();
+    assert!(["east", "south"].contains(&successor), "{drained}");
+    has_one_owner(&cluster, successor);
     let of = |hub: &str, what: &str| ask(&["lease", "show", hub])[what].clone();
     ask(&["hub", "undelete", "back"]);
     assert_eq!(of("back", "drained"), json!(["west"]));
     let scratch = Scratch::new();
     let file = scratch.join("cluster.toml");
     std::fs::write(&file, "hubs.planned.lease.preferred = 'east'").expect("it is written");
-    let apply = ["cluster", "apply", file.to_str().expect("a path of text")];
+    let apply = ["cluster", "apply", file.to_str().expect("a UTF-8 path")];
     let plan = ask(&apply);
     ask(&[&apply[..], &["--plan", plan["plan"].as_str().expect("its name")]].concat());
     assert_eq!([of("planned", "drained"), of("planned", "preferred")], [json!(["west"]), json!("east")]);

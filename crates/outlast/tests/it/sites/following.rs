@@ -105,5 +105,7 @@ fn a_second_app_and_a_standby_without_a_version_are_named_on_every_node() {
     assert!(lease["app"] == "shop" && lease["epoch"] == 1 && lease["follow_workers"] == true, "{lease}");
     ask("hub create elastic --partitions 1 --follow-workers off");
     assert_eq!(ask("lease show elastic")["follow_workers"], false);
-    assert!(cluster.ask_in_vain(2, &words("hub create other --app a/b"), 2).contains("invalid app name"));
+    assert!(
+        cluster.ask_expecting_exit(2, &words("hub create other --app a/b"), 2).contains("invalid app name")
+    );
 }

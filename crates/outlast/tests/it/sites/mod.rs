@@ -40,7 +40,7 @@ fn has_one_owner(cluster: &Cluster, site: &str) {
 }
 
 /// Waits until each node has a session with every other. Until then, a restarted node counts as down.
-fn all_are_heard(cluster: &Cluster) {
+fn wait_until_connected(cluster: &Cluster) {
     let is_silent = |line: &String| line.starts_with("outlast_nodes_silent ") && !line.ends_with(" 0");
     until_it_is(|| cluster.metrics().into_iter().filter(is_silent).collect::<Vec<_>>(), Vec::is_empty);
 }
@@ -49,15 +49,15 @@ fn all_are_heard(cluster: &Cluster) {
 fn could_go(cluster: &Cluster, to: &str) -> Value {
     let dry = ["--quiet", "-o", "json", "lease", "handover", "default", "--to", to, "--dry-run"];
     until(|| {
-        let said = cluster.nodes[2].server().outlast(&dry).succeeded_or(NOT_PASSED);
-        serde_json::from_str::<Value>(&said).ok().filter(|dry| dry["go"] == true).ok_or(said)
+        let output = cluster.nodes[2].server().outlast(&dry).succeeded_or(NOT_PASSED);
+        serde_json::from_str::<Value>(&output).ok().filter(|dry| dry["go"] == true).ok_or(output)
     })
 }
 
 #[test]
 fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
-    let mut told = Receiver::start();
-    let mut cluster = Cluster::of_three_sites(told.url(), "2s");
+    let mut webhook = Receiver::start();
+    let mut cluster = Cluster::of_three_sites(webhook.url(), "2s");
     let mut shop = Shop::open(&cluster, (0, 2));
     let standby = Program::start(&mut orders(&cluster, "worker", 1));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
@@ -65,9 +65,9 @@ fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
     // A site without a worker is rejected only while there is work, and the orders may finish early.
     cluster.ask(2, &["instance", "start", "order", "--id", "later", "--at", "2100-01-01T00:00:00Z"]);
     let handover = ["lease", "handover", "default", "--to", "south"];
-    let refused = cluster.ask_in_vain(2, &[&handover[..], &["--dry-run"]].concat(), NOT_PASSED);
+    let refused = cluster.ask_expecting_exit(2, &[&handover[..], &["--dry-run"]].concat(), NOT_PASSED);
     assert!(refused.contains("no worker at site \"south\" handles"), "{refused}");
-    assert!(cluster.ask_in_vain(2, &handover, 1).contains("OL-2065"));
+    assert!(cluster.ask_expecting_exit(2, &handover, 1).contains("OL-2065"));
     for (from, to) in [("west", "east"), ("east", "west")] {
         let dry = could_go(&cluster, to);
         assert_eq!(dry["prospect"]["has_workers"], true, "{dry}");
@@ -79,7 +79,7 @@ fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
         for (what, site) in
             [("handover_started", to), ("released", from), ("acquired", to), ("handover_completed", to)]
         {
-            told.wait_for(what, |event| is(event, what, site) && of_it(event));
+            webhook.wait_for(what, |event| is(event, what, site) && of_it(event));
         }
         has_one_owner(&cluster, to);
         shop.client.wait_for_lines(ORDERS / 8, "acknowledged");
@@ -89,7 +89,7 @@ fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
     cluster.kill(0);
     let by_loss = |event: &Value| event["data"]["cause"] == "failover";
     for (what, site) in [("failover", "east"), ("lost", "west"), ("acquired", "east")] {
-        let (at, event) = told.wait_for(what, |event| is(event, what, site) && by_loss(event));
+        let (at, event) = webhook.wait_for(what, |event| is(event, what, site) && by_loss(event));
         eprintln!("{what} came {:?} after the kill: {event}", at.duration_since(killed));
     }
     has_one_owner(&cluster, "east");
@@ -101,14 +101,14 @@ fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
     let back = ["lease", "fail-back", "default", "--after", "2", "--ask", probe.url(), "--approved"];
     cluster.ask(2, &back);
     cluster.start_again(0);
-    probe.wait_for("somebody asks for west", |asked| asked["to"] == "west");
+    probe.wait_for("somebody asks for west", |request| request["to"] == "west");
     let approve = ["lease", "approve", "default"];
-    assert!(cluster.ask_in_vain(2, &approve, 1).contains("OL-2078"));
+    assert!(cluster.ask_expecting_exit(2, &approve, 1).contains("OL-2078"));
     probe.agrees(true);
     cluster.ask_until(2, &["lease", "show", "default"], |lease| !lease["returning"].is_null());
     has_one_owner(&cluster, "east");
     cluster.ask(2, &approve);
-    told.wait_for("it is back", |event| {
+    webhook.wait_for("it is back", |event| {
         is(event, "acquired", "west") && event["data"]["cause"] == "fail_back"
     });
     shop.close();
@@ -118,21 +118,21 @@ fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
 /// The failure timeout never expires here, so every change results from a site announcing its shutdown.
 #[test]
 fn stopping_site_hands_over_at_once_or_leaves_the_hub_unowned_if_failover_is_paused() {
-    let mut told = Receiver::start();
-    let mut cluster = Cluster::of_three_sites(told.url(), "10m");
+    let mut webhook = Receiver::start();
+    let mut cluster = Cluster::of_three_sites(webhook.url(), "10m");
     has_one_owner(&cluster, "west");
     cluster.ask(1, &["lease", "prefer", "default", "east"]);
     cluster.ask(1, &["lease", "pause-failover", "default", "--for", "1h"]);
     cluster.stop(0);
-    told.wait_for("nobody has it", |event| is(event, "unowned", "west"));
+    webhook.wait_for("nobody has it", |event| is(event, "unowned", "west"));
     cluster.start_again(0);
-    told.wait_for("it is back", |event| is(event, "acquired", "west"));
+    webhook.wait_for("it is back", |event| is(event, "acquired", "west"));
     has_one_owner(&cluster, "west");
-    all_are_heard(&cluster);
+    wait_until_connected(&cluster);
     cluster.ask(1, &["lease", "pause-failover", "default", "--for", "0"]);
     let stopped = Instant::now();
     cluster.stop(0);
-    let (at, event) = told.wait_for("another has it", |event| is(event, "acquired", "east"));
+    let (at, event) = webhook.wait_for("another has it", |event| is(event, "acquired", "east"));
     eprintln!("{:?} after the stop began: {event}", at.duration_since(stopped));
     has_one_owner(&cluster, "east");
 }

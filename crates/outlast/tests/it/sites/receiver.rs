@@ -94,7 +94,7 @@ fn serve(mut stream: TcpStream, posts: &SyncSender<(Instant, Value)>, agrees: &A
             return;
         }
         let event: Value = serde_json::from_slice(&body).expect("events are JSON");
-        assert_eq!(is_probe, event.get("to").is_some(), "a probe says what it is, and no event does");
+        assert_eq!(is_probe, event.get("to").is_some(), "only a probe is marked as one");
         let answer = match agrees.load(Ordering::SeqCst) {
             true => "HTTP/1.1 204 No Content\r\n\r\n",
             false => "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",

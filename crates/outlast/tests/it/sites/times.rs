@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::receiver::Receiver;
-use super::{all_are_heard, has_one_owner, is};
+use super::{has_one_owner, is, wait_until_connected};
 use crate::cluster::Cluster;
 use crate::links::{offering, three_hosts};
 use crate::program::{DEADLINE, Program, python};
@@ -32,7 +32,7 @@ fn pauses(cluster: &Cluster) -> Vec<u64> {
         let receipt: Value = cluster.ask(2, &["lease", "handover", "default", "--to", to]);
         assert_eq!(receipt["epoch_before"].as_u64(), epoch, "{receipt}");
         epoch = receipt["epoch"].as_u64();
-        receipt["pause_ms"].as_u64().expect("somebody has looked")
+        receipt["pause_ms"].as_u64().expect("it was checked")
     };
     let mut pauses: Vec<u64> = sites.take(HAND_OVERS).map(hand_over).collect();
     pauses.sort_unstable();
@@ -41,10 +41,10 @@ fn pauses(cluster: &Cluster) -> Vec<u64> {
 
 #[test]
 fn downtime_of_a_site_change_is_measured() {
-    let (mut told, runtime) = (Receiver::start(), Runtime::new().expect("threads can be started"));
+    let (mut webhook, runtime) = (Receiver::start(), Runtime::new().expect("threads can be started"));
     let (net, reached) = three_hosts(&runtime, ONE_WAY);
     let is_up = offering(&net);
-    let mut cluster = Cluster::of_three_sites_at(reached, (told.url(), "10s"), &is_up);
+    let mut cluster = Cluster::of_three_sites_at(reached, (webhook.url(), "10s"), &is_up);
     let worker = |cluster: &Cluster, node| Program::start(python("apps.py").arg(cluster.grpc(node)));
     let (west, east) = (worker(&cluster, 0), worker(&cluster, 1));
     first_ends_after(&cluster, Instant::now(), "first");
@@ -59,29 +59,29 @@ fn downtime_of_a_site_change_is_measured() {
     let stopped = Instant::now();
     cluster.nodes[0].signal("TERM");
     while cluster.ask(2, &["lease", "show", "default"])["owner"] != "east" {
-        assert!(stopped.elapsed() < DEADLINE, "nobody has it");
+        assert!(stopped.elapsed() < DEADLINE, "it has no owner");
     }
     eprintln!("clean stop: another site owned it after {:?}", stopped.elapsed());
     cluster.stop(0);
-    told.wait_for("it is told", |event| {
+    webhook.wait_for("it is told", |event| {
         is(event, "acquired", "east") && event["data"]["cause"] == "failover"
     });
     drop(west);
 
-    for (silence, id) in [(None, "by-default"), (Some("3s"), "soon")] {
+    for (failure_timeout, id) in [(None, "by-default"), (Some("3s"), "soon")] {
         cluster.start_again(0);
         is_up(0, cluster.nodes[0].peers());
-        all_are_heard(&cluster);
+        wait_until_connected(&cluster);
         cluster.has_leaders();
         let west = worker(&cluster, 0);
-        if let Some(silence) = silence {
-            cluster.ask(2, &["lease", "silence", "default", silence]);
+        if let Some(failure_timeout) = failure_timeout {
+            cluster.ask(2, &["lease", "silence", "default", failure_timeout]);
         }
         cluster.ask(2, &["lease", "handover", "default", "--to", "west", "--force"]);
         let killed = Instant::now();
         cluster.kill(0);
         let after = first_ends_after(&cluster, killed, id);
-        eprintln!("owner killed, silence {silence:?}: the first orchestration ended after {after:?}");
+        eprintln!("owner killed, silence {failure_timeout:?}: the first orchestration ended after {after:?}");
         has_one_owner(&cluster, "east");
         drop(west);
     }

@@ -23,10 +23,10 @@ fn has_witness(cluster: &Cluster) {
 
 #[test]
 fn orders_finish_once_whichever_of_two_sites_is_killed() {
-    let told = Receiver::start();
-    let mut cluster = Cluster::of_two_sites_and_a_witness(told.url(), "2s");
+    let webhook = Receiver::start();
+    let mut cluster = Cluster::of_two_sites_and_a_witness(webhook.url(), "2s");
     has_witness(&cluster);
-    let refused = cluster.ask_in_vain(2, &["lease", "handover", "default", "--to", "third"], 1);
+    let refused = cluster.ask_expecting_exit(2, &["lease", "handover", "default", "--to", "third"], 1);
     assert!(refused.contains("OL-2065"), "{refused}");
     let mut shop = Shop::open(&cluster, (0, 2));
     let standby = Program::start(&mut orders(&cluster, "worker", 1));

@@ -65,11 +65,11 @@ impl Upgrade {
     fn ask(&self, mut binary: Command, line: &str) -> Result<Value, String> {
         let server = self.cluster.nodes[0].server().http();
         binary.args(["--server", &server, "--quiet", "-o", "json"]).args(line.split(' '));
-        let mut asked = Program::start(&mut binary);
-        if !asked.ended().success() {
-            return Err(asked.transcript());
+        let mut program = Program::start(&mut binary);
+        if !program.ended().success() {
+            return Err(program.transcript());
         }
-        Ok(serde_json::from_str(&asked.so_far()).unwrap_or_else(|error| panic!("{line}: {error}")))
+        Ok(serde_json::from_str(&program.so_far()).unwrap_or_else(|error| panic!("{line}: {error}")))
     }
 
     /// Ends a node while new orders run, and restarts it with this binary.
@@ -136,7 +136,7 @@ impl Upgrade {
     }
 
     /// Checks that features of the new cluster version stay off, even when an upgraded node leads.
-    fn holds_back_what_is_new(&mut self, from: u32) {
+    fn check_new_features_gated(&mut self, from: u32) {
         self.lead(0);
         assert_eq!(self.work.keeps_a_trace(), from >= TRACES_SINCE);
         assert_eq!(self.editions(), [from; 3], "an older node is still a member");
@@ -166,7 +166,7 @@ fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
 
     // One node is upgraded.
     upgrade.replace(0, Cluster::stop, newer());
-    upgrade.holds_back_what_is_new(from);
+    upgrade.check_new_features_gated(from);
     upgrade.compare("one-new");
     upgrade.copy(0, 1, 0);
 
@@ -177,12 +177,12 @@ fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
     upgrade.lead(1);
     upgrade.compare("one-back");
     upgrade.replace(1, Cluster::stop, newer());
-    upgrade.holds_back_what_is_new(from);
+    upgrade.check_new_features_gated(from);
     upgrade.lead(2);
 
     // All are upgraded, so the cluster version is raised.
     upgrade.replace(2, Cluster::stop, newer());
-    until_it_is(|| upgrade.editions(), |editions| *editions == [to; 3]);
+    until_it_is(|| upgrade.editions(), |cluster_versions| *cluster_versions == [to; 3]);
     until_it_is(|| upgrade.work.keeps_a_trace(), |is_kept| *is_kept);
     upgrade.compare("all-new");
     let Upgrade { mut cluster, work } = upgrade;
@@ -197,6 +197,6 @@ fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
         return is_sound(&mut cluster);
     }
     let back = Program::start(older().arg("serve").arg("--data").arg(&cluster.nodes[2].data).envs(ANY_PORTS));
-    let said = back.failed_with(1);
-    assert!(said.contains("OL-S005"), "{said}");
+    let output = back.failed_with(1);
+    assert!(output.contains("OL-S005"), "{output}");
 }

@@ -93,8 +93,8 @@ impl Work {
                 let worker = Worker::new(address).orchestration(order).orchestration(steps);
                 // Only on the node that is upgraded first, because an older one sends workers no trace contexts.
                 let worker = if workers.is_empty() { worker.entity::<Probe>() } else { worker };
-                workers.push(worker.activity(step).entity::<Till>().start().expect("the address is one"));
-                clients.push(Client::new(address).expect("the address is one"));
+                workers.push(worker.activity(step).entity::<Till>().start().expect("the address is valid"));
+                clients.push(Client::new(address).expect("the address is valid"));
             }
         });
         Self { workers, clients, orders: Vec::new(), probes: 0, runtime }

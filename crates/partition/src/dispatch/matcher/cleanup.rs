@@ -5,14 +5,14 @@
 
 use engine::id::{Epoch, PartitionId};
 
-use super::{HandOutId, Matcher, StreamId, WorkName};
+use super::{DeliveryId, Matcher, StreamId, WorkName};
 
 impl Matcher {
     /// Drops all state of a partition except occupied worker slots.
     pub(in crate::dispatch) fn reset(&mut self, partition: PartitionId) {
         self.overflowed.remove(&partition);
-        self.forget_keepers(|keeper| keeper.partition == partition);
-        self.recent_keepers.clear();
+        self.evict_sticky_workers(|sticky_worker| sticky_worker.partition == partition);
+        self.recent_sticky_workers.clear();
         let gone = self.items.ids_where(|item| item.partition == partition);
         gone.into_iter().for_each(|id| self.remove(id));
     }
@@ -28,7 +28,7 @@ impl Matcher {
     /// The worker that still holds this delivery.
     pub(in crate::dispatch) fn holder(
         &self,
-        hand_out: HandOutId,
+        hand_out: DeliveryId,
         work: WorkName<'_>,
         epoch: Epoch,
     ) -> Option<StreamId> {

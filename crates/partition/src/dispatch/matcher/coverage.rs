@@ -117,27 +117,27 @@ impl Matcher {
     }
 
     /// Fills in the result fields about workers.
-    pub(in crate::dispatch) fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
-        if let Some(check) = &mut fitness.size {
+    pub(in crate::dispatch) fn judge(&self, partition: PartitionId, coverage: &mut WorkerCoverage) {
+        if let Some(check) = &mut coverage.size {
             return self.report_size_limits(partition, check);
         }
-        if let Some(counts) = &mut fitness.backlog {
-            return self.count_work(partition, Party { site: &fitness.site, app: &fitness.app }, counts);
+        if let Some(counts) = &mut coverage.backlog {
+            return self.count_work(partition, Party { site: &coverage.site, app: &coverage.app }, counts);
         }
-        let mut needed: BTreeSet<Needed> = std::mem::take(&mut fitness.needed).into_iter().collect();
+        let mut needed: BTreeSet<Needed> = std::mem::take(&mut coverage.needed).into_iter().collect();
         for item in self.items.values().filter(|item| item.partition == partition) {
             let Some((LaneKey { kind, name, version, .. }, _)) = self.lanes.key(item.lane) else { continue };
             let is_out = matches!(item.state, State::Out { .. } | State::Answered { .. });
-            fitness.activities += u64::from(is_out && *kind == Kind::Activity);
+            coverage.activities += u64::from(is_out && *kind == Kind::Activity);
             let kind = NeededKind::from(*kind).into();
             needed.insert(Needed { kind, name: name.clone(), version: version.clone() });
         }
-        let party = Party { site: &fitness.site, app: &fitness.app };
-        fitness.has_workers = self.lanes.has_workers_of(&Whose::from(party));
+        let party = Party { site: &coverage.site, app: &coverage.app };
+        coverage.has_workers = self.lanes.has_workers_of(&Whose::from(party));
         needed.retain(|Needed { name, version, kind }| {
             let kind = NeededKind::try_from(*kind).unwrap_or(NeededKind::Orchestration).into();
             !self.lanes.is_taken_by(&self.whose_of(party, kind, name), (kind, name, version))
         });
-        fitness.needed = needed.into_iter().collect();
+        coverage.needed = needed.into_iter().collect();
     }
 }

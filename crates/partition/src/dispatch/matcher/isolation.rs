@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use super::{Action, Assignment, HandOutId, Item, ItemId, Kind, Matcher, Restriction, State, StreamId};
+use super::{Action, Assignment, DeliveryId, Item, ItemId, Kind, Matcher, Restriction, State, StreamId};
 use crate::dispatch::quota::ISOLATION;
 
 /// Lost workers after which an item is a suspect. One rolling restart can cause two.
@@ -23,7 +23,7 @@ const DRAIN_FOR: Duration = Duration::from_secs(10);
 /// The delivery that holds the isolation permit.
 #[derive(Debug)]
 pub(super) struct Isolation {
-    hand_out: HandOutId,
+    hand_out: DeliveryId,
     stream: StreamId,
     until: Duration,
     /// A last attempt that waits for its worker to drain, and the deadline for that.

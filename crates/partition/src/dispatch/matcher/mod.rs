@@ -25,7 +25,7 @@ mod sticky;
 mod timeouts;
 
 pub use coverage::{Needed, NeededKind, WorkCounts, WorkerCoverage};
-pub use reassignment::NAME_UNSAID;
+pub use reassignment::NAME_OMITTED;
 pub use status::{AbandonedItem, ItemStatus, Load, Stage};
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,10 +37,10 @@ use engine::id::{Epoch, PartitionId};
 
 use self::isolation::Isolation;
 use self::limits::Limits;
-use self::sticky::{RecentKeepers, StickyWorker};
+use self::sticky::{RecentStickyWorkers, StickyWorker};
 use self::timeouts::Timer;
 use super::fair_queue::Place;
-use super::filter::{Taker, Trusted, Whose};
+use super::filter::{Eligibility, Trusted, Whose};
 use super::lanes::{End, ItemId, LaneId, LaneKey, Lanes, Restriction, Stream, StreamId};
 use super::offer::{Ended, Kind, Offer, PerKind, Work, WorkName};
 use super::options::Options;
@@ -54,9 +54,9 @@ use crate::dispatch::Owner;
 /// Identifies a delivery within a process. Together with the epoch, which no other process shares, it is
 /// globally unique. Later deliveries have higher ids.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct HandOutId(pub u64);
+pub struct DeliveryId(pub u64);
 
-slot_ids!(HandOutId);
+slot_ids!(DeliveryId);
 
 /// An action for the shell. Actions must be executed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,14 +70,14 @@ pub(super) enum Action {
 /// A worker's slot, reserved for an item that is to be built.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Assignment {
-    pub(super) hand_out: HandOutId,
+    pub(super) hand_out: DeliveryId,
     pub(super) stream: StreamId,
     pub(super) partition: PartitionId,
     pub(super) work: Arc<Work>,
     /// Counted from 1.
     pub(super) attempt: u32,
     /// The worker has the orchestration cached from the previous turn.
-    pub(super) goes_on: bool,
+    pub(super) is_cached: bool,
     /// Turns assigned to the worker, including this one. 0 for other work.
     pub(super) turns_held: u32,
     /// The activity exceeded this timeout, and is failed instead of delivered.
@@ -88,9 +88,9 @@ pub(super) struct Assignment {
 enum State {
     Waiting,
     Delayed { due: Duration },
-    Building { hand_out: HandOutId },
-    Out { hand_out: HandOutId },
-    Answered { hand_out: HandOutId },
+    Building { hand_out: DeliveryId },
+    Out { hand_out: DeliveryId },
+    Answered { hand_out: DeliveryId },
 }
 
 #[derive(Debug)]
@@ -113,13 +113,13 @@ struct Item {
     /// The worker that last abandoned it or timed out.
     avoid: Option<StreamId>,
     /// The sticky worker of the previous turn or, after the response, of this one.
-    keeper: Option<StreamId>,
+    sticky_worker: Option<StreamId>,
     /// It was offered again since it was last built.
     again: bool,
 }
 
 #[derive(Debug)]
-struct HandOut {
+struct DeliveryAttempt {
     stream: StreamId,
     partition: PartitionId,
     kind: Kind,
@@ -146,7 +146,7 @@ pub(super) struct Matcher {
     now: Duration,
     items: SlotTable<ItemId, Item>,
     by_work: WorkIndex<ItemId>,
-    hand_outs: SlotTable<HandOutId, HandOut>,
+    hand_outs: SlotTable<DeliveryId, DeliveryAttempt>,
     streams: SlotTable<StreamId, Stream>,
     lanes: Lanes,
     /// The lanes of each partition's latest offers. Cleared when an owner or the policy changes.
@@ -155,9 +155,9 @@ pub(super) struct Matcher {
     /// Partitions whose offers were dropped when nothing could be evicted.
     overflowed: BTreeSet<PartitionId>,
     /// Sticky workers for the next turn of instances with long histories.
-    keepers: HashedMap<StickyWorker>,
+    sticky_workers: HashedMap<StickyWorker>,
     /// The same for short histories.
-    recent_keepers: RecentKeepers,
+    recent_sticky_workers: RecentStickyWorkers,
     /// Each partition's owner, according to its log.
     owners: BTreeMap<PartitionId, Owner>,
     /// Determines which work non-owner workers may take.
@@ -230,7 +230,7 @@ impl Matcher {
         if !self.make_room(lane, offer.partition) {
             return self.lanes.leave_lane(lane);
         }
-        let keeper = if name.kind == Kind::Turn { self.take_keeper(hash) } else { None };
+        let sticky_worker = if name.kind == Kind::Turn { self.take_sticky_worker(hash) } else { None };
         let item = Item {
             partition: offer.partition,
             work: Arc::new(offer.work),
@@ -245,7 +245,7 @@ impl Matcher {
             timeouts: 0,
             given_back: 0,
             avoid: None,
-            keeper,
+            sticky_worker,
             again: false,
         };
         let id = self.items.insert(item);
@@ -261,21 +261,26 @@ impl Matcher {
         {
             return lane;
         }
-        let whose = self.whose(partition, kind, name);
-        let key =
-            LaneKey { kind, name: name.to_owned(), version: version.to_owned(), whose, restriction: None };
+        let owner = self.whose(partition, kind, name);
+        let key = LaneKey {
+            kind,
+            name: name.to_owned(),
+            version: version.to_owned(),
+            whose: owner,
+            restriction: None,
+        };
         let lane = self.lanes.join_lane(key);
         *self.recent_lanes.entry(partition).or_default().of_mut(kind) = lane;
         lane
     }
 
     /// Marks a hand-out as built and sent. `false` if it is no longer wanted.
-    pub(super) fn deliver(&mut self, hand_out: HandOutId, epoch: Epoch) -> bool {
+    pub(super) fn deliver(&mut self, hand_out: DeliveryId, epoch: Epoch) -> bool {
         let Some(id) = self.current(hand_out) else {
             self.free(hand_out);
             return false;
         };
-        if !self.is_of_owner(id, epoch) {
+        if !self.is_owner_epoch(id, epoch) {
             self.void(id);
             self.free(hand_out);
             return false;
@@ -291,7 +296,7 @@ impl Matcher {
     }
 
     /// The hand-out's work no longer exists, or the partition has given up on it.
-    pub(super) fn nothing(&mut self, hand_out: HandOutId) {
+    pub(super) fn nothing(&mut self, hand_out: DeliveryId) {
         if let Some(id) = self.current(hand_out) {
             self.remove(id);
         }
@@ -299,7 +304,7 @@ impl Matcher {
     }
 
     /// Requeues an item that was not built, without counting an attempt.
-    pub(super) fn give_up(&mut self, hand_out: HandOutId) {
+    pub(super) fn give_up(&mut self, hand_out: DeliveryId) {
         let Some(id) = self.current(hand_out) else { return self.free(hand_out) };
         if let Some(item) = self.items.get_mut(&id) {
             item.attempts = item.attempts.saturating_sub(1);
@@ -317,7 +322,7 @@ impl Matcher {
         match ended {
             Ended::Accepted => {
                 if answered {
-                    self.remember_keeper(id);
+                    self.set_sticky_worker(id);
                 }
                 self.remove(id);
             }
@@ -328,8 +333,8 @@ impl Matcher {
             // anything remains.
             Ended::Refused => {
                 item.attempts = if std::mem::take(&mut item.again) { 0 } else { item.attempts };
-                (item.state, item.keeper) = (State::Waiting, None);
-                self.recent_keepers.take(item.hash);
+                (item.state, item.sticky_worker) = (State::Waiting, None);
+                self.recent_sticky_workers.take(item.hash);
                 self.place(id, End::Front);
             }
         }
@@ -337,10 +342,15 @@ impl Matcher {
 
     // -- worker events
 
-    /// Registers a worker. `at_once` limits its items across all kinds.
-    pub(super) fn connect(&mut self, taker: Taker, limits: PerKind<u32>, at_once: u32) -> StreamId {
-        let class = self.lanes.join_class(taker);
-        let id = self.streams.insert(Stream { class, limits, at_once, ..Stream::default() });
+    /// Registers a worker. `concurrency_max` limits its items across all kinds.
+    pub(super) fn connect(
+        &mut self,
+        profile: Eligibility,
+        limits: PerKind<u32>,
+        concurrency_max: u32,
+    ) -> StreamId {
+        let class = self.lanes.join_class(profile);
+        let id = self.streams.insert(Stream { class, limits, concurrency_max, ..Stream::default() });
         self.mark(id);
         Kind::ALL.into_iter().for_each(|kind| self.fill(id, kind));
         id
@@ -358,9 +368,9 @@ impl Matcher {
     /// Removes a worker and redelivers its items.
     pub(super) fn disconnect(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(&id) else { return };
-        self.last_size_limit = self.lanes.taker(stream.class).map(|taker| taker.size);
+        self.last_size_limit = self.lanes.taker(stream.class).map(|profile| profile.size);
         self.lanes.leave_class(stream.class, id);
-        self.forget_keepers(|keeper| keeper.stream == id);
+        self.evict_sticky_workers(|sticky_worker| sticky_worker.stream == id);
         self.end_pauses(id);
         self.redeliver_from(id);
         // The workers that remain may all have rejected what this one ran.
@@ -371,20 +381,21 @@ impl Matcher {
     /// partition reports the result.
     pub(super) fn answered(
         &mut self,
-        hand_out: HandOutId,
+        hand_out: DeliveryId,
         work: WorkName<'_>,
         epoch: Epoch,
     ) -> Option<Duration> {
-        let &HandOut { stream, kind, past, sequence, out, .. } = self.delivery(hand_out, work, epoch)?;
-        let keeper = matches!(past, Past::Kept | Past::Known).then_some(stream);
+        let &DeliveryAttempt { stream, kind, past, sequence, out, .. } =
+            self.delivery(hand_out, work, epoch)?;
+        let sticky_worker = matches!(past, Past::Kept | Past::Known).then_some(stream);
         if kind == Kind::Activity {
             self.note_completion(stream, sequence);
         }
         if let Some(item) = self.held(hand_out).and_then(|id| self.items.get_mut(&id)) {
-            (item.state, item.keeper) = (State::Answered { hand_out }, keeper);
+            (item.state, item.sticky_worker) = (State::Answered { hand_out }, sticky_worker);
             // After a redelivery, the accepted response may be an earlier one.
             if matches!(past, Past::KeptShort | Past::KnownShort) && item.attempts == 1 {
-                self.recent_keepers.insert(item.hash, stream, self.now);
+                self.recent_sticky_workers.insert(item.hash, stream, self.now);
             }
         }
         self.free(hand_out);
@@ -392,13 +403,13 @@ impl Matcher {
     }
 
     /// A response could not be forwarded to the partition. This does not count as an attempt.
-    pub(super) fn unanswered(&mut self, hand_out: HandOutId, work: &Work) {
+    pub(super) fn unanswered(&mut self, hand_out: DeliveryId, work: &Work) {
         if let Some(item) = self.answer_is_void(hand_out, work) {
             item.attempts = item.attempts.saturating_sub(1);
         }
     }
 
-    fn answer_is_void(&mut self, hand_out: HandOutId, work: &Work) -> Option<&mut Item> {
+    fn answer_is_void(&mut self, hand_out: DeliveryId, work: &Work) -> Option<&mut Item> {
         let id = self.find(work.name())?;
         (self.items.get(&id)?.state == State::Answered { hand_out }).then(|| self.delay(id))?;
         self.items.get_mut(&id)
@@ -406,9 +417,11 @@ impl Matcher {
 
     /// Redelivers an abandoned item to a worker that may have the right version, or else after a
     /// delay. This does not count as an attempt, because the worker is alive.
-    pub(super) fn abandoned(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) {
+    pub(super) fn abandoned(&mut self, hand_out: DeliveryId, work: &Work, epoch: Epoch) {
         if self.is(hand_out, work, epoch)
-            && (self.give_past(hand_out) || self.pass_on(hand_out) || self.pass_rejected(hand_out))
+            && (self.redeliver_with_history(hand_out)
+                || self.pass_on(hand_out)
+                || self.pass_rejected(hand_out))
         {
             return;
         }
@@ -419,7 +432,7 @@ impl Matcher {
     }
 
     /// Redelivers an item after an invalid response, counting an attempt.
-    pub(super) fn spoilt(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) {
+    pub(super) fn on_invalid_response(&mut self, hand_out: DeliveryId, work: &Work, epoch: Epoch) {
         self.back(hand_out, work, epoch);
         self.answer_is_void(hand_out, work);
     }
@@ -430,11 +443,11 @@ impl Matcher {
         let item = self.find(work.name()).and_then(|id| self.items.get(&id));
         let Some(State::Out { hand_out }) = item.map(|item| item.state) else { return };
         if let Some((epoch, _)) = self.hand_outs.get(&hand_out).and_then(|out| out.out) {
-            self.spoilt(hand_out, work, epoch);
+            self.on_invalid_response(hand_out, work, epoch);
         }
     }
 
-    fn back(&mut self, hand_out: HandOutId, work: &Work, epoch: Epoch) -> Option<&mut Item> {
+    fn back(&mut self, hand_out: DeliveryId, work: &Work, epoch: Epoch) -> Option<&mut Item> {
         if !self.is(hand_out, work, epoch) {
             return None;
         }
@@ -451,7 +464,7 @@ impl Matcher {
     }
 
     /// Time since the item was offered; `None` if it is no longer wanted.
-    pub(super) fn waited(&self, hand_out: HandOutId) -> Option<Duration> {
+    pub(super) fn waited(&self, hand_out: DeliveryId) -> Option<Duration> {
         let item = self.items.get(&self.current(hand_out)?)?;
         Some(self.now.saturating_sub(item.offered))
     }
@@ -480,8 +493,8 @@ impl Matcher {
         if self.now >= self.next_check {
             self.next_check = self.now + self.options.check_every;
             let now = self.now;
-            self.forget_keepers(|keeper| keeper.until <= now);
-            self.recent_keepers.expire(now);
+            self.evict_sticky_workers(|sticky_worker| sticky_worker.until <= now);
+            self.recent_sticky_workers.expire(now);
             self.recall_slow_work();
             self.check_activity_timeouts();
             self.advance_isolation();
@@ -499,8 +512,8 @@ impl Matcher {
         let delayed = self.delayed.first().map(|(due, _)| *due);
         let is_busy = !(self.hand_outs.is_empty()
             && self.overflowed.is_empty()
-            && self.keepers.is_empty()
-            && self.recent_keepers.is_empty()
+            && self.sticky_workers.is_empty()
+            && self.recent_sticky_workers.is_empty()
             && self.restricted.is_empty()
             && self.rejecting.is_empty());
         let check = is_busy.then_some(self.next_check);
@@ -511,7 +524,7 @@ impl Matcher {
     }
 
     fn recall_slow_work(&mut self) {
-        let slow = |out: &HandOut| {
+        let slow = |out: &DeliveryAttempt| {
             let max = self.options.turn_max.filter(|_| out.kind != Kind::Activity);
             out.out.zip(max).is_some_and(|((_, since), max)| since + max <= self.now)
         };
@@ -537,7 +550,7 @@ impl Matcher {
     }
 
     /// The item whose newest hand-out this is, whatever its state.
-    fn current(&self, hand_out: HandOutId) -> Option<ItemId> {
+    fn current(&self, hand_out: DeliveryId) -> Option<ItemId> {
         let id = self.hand_outs.get(&hand_out)?.item;
         match self.items.get(&id)?.state {
             State::Building { hand_out: newest }
@@ -548,19 +561,19 @@ impl Matcher {
     }
 
     /// The item that depends on this hand-out being answered.
-    fn held(&self, hand_out: HandOutId) -> Option<ItemId> {
+    fn held(&self, hand_out: DeliveryId) -> Option<ItemId> {
         let id = self.current(hand_out)?;
         let answered = matches!(self.items.get(&id)?.state, State::Answered { .. });
         (!answered).then_some(id)
     }
 
     /// The delivery that a token describes. Its id alone may be from another node or process.
-    fn delivery(&self, hand_out: HandOutId, work: WorkName<'_>, epoch: Epoch) -> Option<&HandOut> {
+    fn delivery(&self, hand_out: DeliveryId, work: WorkName<'_>, epoch: Epoch) -> Option<&DeliveryAttempt> {
         let out = self.hand_outs.get(&hand_out)?;
         (out.out?.0 == epoch && out.work.name() == work).then_some(out)
     }
 
-    fn is(&self, hand_out: HandOutId, work: &Work, epoch: Epoch) -> bool {
+    fn is(&self, hand_out: DeliveryId, work: &Work, epoch: Epoch) -> bool {
         self.delivery(hand_out, work.name(), epoch).is_some()
     }
 
@@ -572,7 +585,7 @@ impl Matcher {
         item.avoid = avoid;
         // An item that was never delivered cannot have caused the failure.
         item.attempts -= u32::from(matches!(item.state, State::Building { .. }));
-        if item.attempts >= self.options.attempts_at_once {
+        if item.attempts >= self.options.immediate_attempts {
             return self.delay(id);
         }
         item.state = State::Waiting;
@@ -590,11 +603,12 @@ impl Matcher {
 
     /// Hands a waiting item to a free worker, or puts it in its lane.
     fn place(&mut self, id: ItemId, end: End) {
-        let Some(Item { lane, avoid, keeper, hash, .. }) = self.items.get(&id) else { return };
+        let Some(Item { lane, avoid, sticky_worker, hash, .. }) = self.items.get(&id) else { return };
         let (lane, avoid) = (*lane, *avoid);
-        let keeper =
-            keeper.or_else(|| self.recent_keepers.get(*hash)).filter(|keeper| self.has_room(*keeper, lane));
-        match keeper.or_else(|| self.lanes.worker_for(lane, avoid)) {
+        let sticky_worker = sticky_worker
+            .or_else(|| self.recent_sticky_workers.get(*hash))
+            .filter(|sticky_worker| self.has_capacity(*sticky_worker, lane));
+        match sticky_worker.or_else(|| self.lanes.worker_for(lane, avoid)) {
             Some(stream) => self.assign(id, stream),
             None => {
                 if self.lanes.is_blocked(lane) {
@@ -626,14 +640,14 @@ impl Matcher {
         if is_full {
             self.mark(stream_id);
         }
-        let Some(assignment) = self.begin_hand_out(id, stream_id, quota) else { return };
+        let Some(assignment) = self.begin_delivery(id, stream_id, quota) else { return };
         match isolation {
             Some(bound) => self.isolate(assignment, bound),
             None => self.actions.push(Action::Assign(assignment)),
         }
     }
 
-    fn begin_hand_out(
+    fn begin_delivery(
         &mut self,
         id: ItemId,
         stream_id: StreamId,
@@ -643,14 +657,17 @@ impl Matcher {
         let kind = item.work.kind();
         item.attempts = item.attempts.saturating_add(1);
         let work = Arc::clone(&item.work);
-        let (goes_on, turns_held) = if kind == Kind::Turn {
-            let keeper = item.keeper.take().or(self.recent_keepers.take(item.hash));
-            (keeper == Some(stream_id), self.streams.get(&stream_id).map_or(0, |stream| stream.used.turns))
+        let (continues, turns_held) = if kind == Kind::Turn {
+            let sticky_worker = item.sticky_worker.take().or(self.recent_sticky_workers.take(item.hash));
+            (
+                sticky_worker == Some(stream_id),
+                self.streams.get(&stream_id).map_or(0, |stream| stream.used.turns),
+            )
         } else {
             (false, 0)
         };
         let (partition, attempt) = (item.partition, item.attempts);
-        let out = HandOut {
+        let out = DeliveryAttempt {
             stream: stream_id,
             partition,
             kind,
@@ -671,14 +688,14 @@ impl Matcher {
             partition,
             work,
             attempt,
-            goes_on,
+            is_cached: continues,
             turns_held,
             timed_out: None,
         })
     }
 
     /// Frees a slot and assigns the next item to it.
-    fn free(&mut self, hand_out: HandOutId) {
+    fn free(&mut self, hand_out: DeliveryId) {
         let Some(out) = self.hand_outs.remove(&hand_out) else { return };
         *self.handed_out.of_mut(out.kind) -= 1;
         if let Some(name) = &out.quota {
@@ -689,7 +706,7 @@ impl Matcher {
             *stream.used.of_mut(out.kind) -= 1;
             stream.overdue -= u32::from(out.timer == Timer::Expired);
             stream.spare = stream.spare.min(stream.overdue);
-            let is_shared = stream.at_once < u32::MAX;
+            let is_shared = stream.concurrency_max < u32::MAX;
             // Otherwise the worker is already marked as free, and nothing can be waiting for it.
             if was_full || out.quota.is_some() || out.timer == Timer::Expired {
                 self.mark(out.stream);

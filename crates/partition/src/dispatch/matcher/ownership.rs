@@ -22,23 +22,23 @@ impl Matcher {
         if self.policy.is_every_sites() {
             return Whose::default();
         }
-        let whose = Whose::from(owner);
+        let audience = Whose::from(owner);
         if kind != Kind::Activity {
-            return whose;
+            return audience;
         }
         let (first, site) = match self.policy.place_of(name) {
-            (PlaceRule::Owner, _) => return whose,
-            (PlaceRule::PreferOwner, _) => (whose.site, None),
+            (PlaceRule::Owner, _) => return audience,
+            (PlaceRule::PreferOwner, _) => (audience.site, None),
             (PlaceRule::EverySite, _) => (None, None),
             (PlaceRule::OneSite, site) => (None, Some(site.to_owned())),
         };
         let trusted = Trusted { home: owner.site.to_owned(), grants: Arc::clone(&self.grants) };
-        Whose { app: whose.app, first, site, trusted: Some(trusted) }
+        Whose { app: audience.app, first, site, trusted: Some(trusted) }
     }
 
     /// Whether `epoch` belongs to the owner known here. Briefly false between an ownership change and the
     /// partition reporting it.
-    pub(super) fn is_of_owner(&self, id: ItemId, epoch: Epoch) -> bool {
+    pub(super) fn is_owner_epoch(&self, id: ItemId, epoch: Epoch) -> bool {
         let known = self.items.get(&id).and_then(|item| self.owners.get(&item.partition));
         known.is_none_or(|owner| owner.epoch == epoch.lease)
     }

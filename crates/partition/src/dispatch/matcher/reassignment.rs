@@ -13,16 +13,16 @@ use std::collections::BTreeSet;
 
 use engine::id::Epoch;
 
-use super::{End, HandOutId, ItemId, Matcher, PerKind, State, StreamId, Work};
+use super::{DeliveryId, End, ItemId, Matcher, PerKind, State, StreamId, Work};
 use crate::dispatch::lanes::LaneKey;
 
 /// Unregistered names remembered per worker and kind. Further names may be delivered again.
-const LACKED_MAX: usize = 1_000;
+const UNREGISTERED_MAX: usize = 1_000;
 /// Maximum delayed items examined when a worker disconnects.
 const PAUSED_MAX: usize = 10_000;
 
 /// Stands for the delivered task's name when the SDK's error omits it.
-pub const NAME_UNSAID: &str = "*";
+pub const NAME_OMITTED: &str = "*";
 
 impl Matcher {
     /// Whether a worker holds anything.
@@ -32,9 +32,9 @@ impl Matcher {
 
     /// Reassigns an item that the worker has not registered, without counting an attempt. The response is
     /// invalid if `name` is not the item's.
-    pub(in crate::dispatch) fn lacked(
+    pub(in crate::dispatch) fn reassign_unregistered(
         &mut self,
-        (hand_out, epoch): (HandOutId, Epoch),
+        (hand_out, epoch): (DeliveryId, Epoch),
         work: &Work,
         name: &str,
     ) {
@@ -42,10 +42,10 @@ impl Matcher {
         let lane = held.and_then(|id| self.items.get(&id)).and_then(|item| self.lanes.key(item.lane));
         let stream = self.hand_outs.get(&hand_out).map(|out| out.stream);
         let (Some((key, _)), Some(stream)) = (lane, stream) else {
-            return self.spoilt(hand_out, work, epoch);
+            return self.on_invalid_response(hand_out, work, epoch);
         };
-        if key.name != name && name != NAME_UNSAID {
-            return self.spoilt(hand_out, work, epoch);
+        if key.name != name && name != NAME_OMITTED {
+            return self.on_invalid_response(hand_out, work, epoch);
         }
         let key = key.clone();
         if !self.forgoes(stream, &key) {
@@ -55,7 +55,7 @@ impl Matcher {
     }
 
     /// Requeues the item without delay.
-    pub(super) fn pass(&mut self, hand_out: HandOutId) {
+    pub(super) fn pass(&mut self, hand_out: DeliveryId) {
         if let Some((id, item)) = self.held(hand_out).and_then(|id| Some((id, self.items.get_mut(&id)?))) {
             item.attempts = item.attempts.saturating_sub(1);
             item.state = State::Waiting;
@@ -67,20 +67,20 @@ impl Matcher {
     /// Excludes a worker from a lane. `false` if it already has too many exclusions.
     fn forgoes(&mut self, id: StreamId, key: &LaneKey) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return true };
-        let Some(mut taker) = self.lanes.taker(stream.class).cloned() else { return true };
-        let names = taker.lacks.of_mut(key.kind);
-        if names.values().map(BTreeSet::len).sum::<usize>() >= LACKED_MAX {
+        let Some(mut profile) = self.lanes.taker(stream.class).cloned() else { return true };
+        let names = profile.lacks.of_mut(key.kind);
+        if names.values().map(BTreeSet::len).sum::<usize>() >= UNREGISTERED_MAX {
             return false;
         }
         names.entry(key.name.clone()).or_default().insert(key.version.clone());
-        let class = self.lanes.join_class(taker);
+        let class = self.lanes.join_class(profile);
         self.lanes.leave_class(std::mem::replace(&mut stream.class, class), id);
         self.mark(id);
         true
     }
 
     /// Redelivers at once if the item's worker is shutting down; otherwise returns `false`.
-    pub(super) fn pass_on(&mut self, hand_out: HandOutId) -> bool {
+    pub(super) fn pass_on(&mut self, hand_out: DeliveryId) -> bool {
         let stream = self.hand_outs.get(&hand_out).and_then(|out| self.streams.get(&out.stream));
         if stream.is_none_or(|stream| stream.limits != PerKind::default()) {
             return false;

@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use super::{HandOutId, Kind, Matcher, PerKind, StreamId, Taker};
+use super::{DeliveryId, Eligibility, Kind, Matcher, PerKind, StreamId};
 
 /// How long a worker's rejections are remembered, from the first one.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
 impl Matcher {
     /// Passes an abandoned item to a worker that has not rejected its version. `false` if there is none.
-    pub(super) fn pass_rejected(&mut self, hand_out: HandOutId) -> bool {
+    pub(super) fn pass_rejected(&mut self, hand_out: DeliveryId) -> bool {
         let lane = self.held(hand_out).and_then(|id| self.items.get(&id)).map(|item| item.lane);
         let stream = self.hand_outs.get(&hand_out).map(|out| out.stream);
         let (Some(lane), Some(stream)) = (lane, stream) else { return false };
@@ -27,8 +27,8 @@ impl Matcher {
         if !has_other {
             // All have rejected it, so after the backoff each gets another chance.
             for id in self.rejecting.keys().copied().collect::<Vec<_>>() {
-                self.reclassify(id, |taker| {
-                    if let Some(versions) = taker.rejects.of_mut(key.kind).get_mut(&key.name) {
+                self.reclassify(id, |profile| {
+                    if let Some(versions) = profile.rejects.of_mut(key.kind).get_mut(&key.name) {
                         versions.remove(&key.version);
                     }
                 });
@@ -36,8 +36,8 @@ impl Matcher {
             return false;
         }
         self.rejecting.entry(stream).or_insert(self.now + REMEMBERED_FOR);
-        self.reclassify(stream, |taker| {
-            taker.rejects.of_mut(key.kind).entry(key.name).or_default().insert(key.version);
+        self.reclassify(stream, |profile| {
+            profile.rejects.of_mut(key.kind).entry(key.name).or_default().insert(key.version);
         });
         self.pass(hand_out);
         true
@@ -48,16 +48,16 @@ impl Matcher {
         let expired = self.rejecting.iter().filter(|(_, until)| **until <= time);
         for id in expired.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.rejecting.remove(&id);
-            self.reclassify(id, |taker| taker.rejects = PerKind::default());
+            self.reclassify(id, |profile| profile.rejects = PerKind::default());
         }
     }
 
     /// Changes what a worker accepts, and gives it the work that it now qualifies for.
-    pub(super) fn reclassify(&mut self, id: StreamId, change: impl FnOnce(&mut Taker)) {
+    pub(super) fn reclassify(&mut self, id: StreamId, change: impl FnOnce(&mut Eligibility)) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        let Some(mut taker) = self.lanes.taker(stream.class).cloned() else { return };
-        change(&mut taker);
-        let class = self.lanes.join_class(taker);
+        let Some(mut profile) = self.lanes.taker(stream.class).cloned() else { return };
+        change(&mut profile);
+        let class = self.lanes.join_class(profile);
         self.lanes.leave_class(std::mem::replace(&mut stream.class, class), id);
         self.mark(id);
         Kind::ALL.into_iter().for_each(|kind| self.fill(id, kind));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use engine::id::PartitionId;
 
-use super::{End, HandOutId, ItemId, Kind, LaneKey, Matcher, Restriction, State};
+use super::{DeliveryId, End, ItemId, Kind, LaneKey, Matcher, Restriction, State};
 use crate::dispatch::size::{ItemSize, SizeCheck};
 
 /// How long a large item waits for a suitable worker to reconnect.
@@ -30,14 +30,14 @@ impl Matcher {
         for (id, since) in &mut self.restricted {
             let Some(item) = self.items.get(id) else { continue };
             let Some((key, is_served)) = self.lanes.key(item.lane) else { continue };
-            let patience = match key.restriction.filter(|_| item.state == State::Waiting) {
+            let timeout = match key.restriction.filter(|_| item.state == State::Waiting) {
                 Some(Restriction::Isolated) => is_served.then(|| item.isolation_bound()),
                 Some(Restriction::Responsive) => (!is_served).then_some(Duration::ZERO),
                 Some(Restriction::Large { .. }) => (!is_served).then_some(RECONNECT_WITHIN),
                 None => None,
             };
-            match patience {
-                Some(patience) if *since + patience <= self.now => lifted.push((*id, item.lane, item.place)),
+            match timeout {
+                Some(timeout) if *since + timeout <= self.now => lifted.push((*id, item.lane, item.place)),
                 Some(_) => {}
                 None => *since = self.now,
             }
@@ -50,7 +50,7 @@ impl Matcher {
     }
 
     /// Passes an item that is too large for its worker to one that accepts it. `false` if none is connected.
-    pub(in crate::dispatch) fn reroute_large(&mut self, hand_out: HandOutId, size: ItemSize) -> bool {
+    pub(in crate::dispatch) fn reroute_large(&mut self, hand_out: DeliveryId, size: ItemSize) -> bool {
         if let Some((id, item)) = self.held(hand_out).and_then(|id| Some((id, self.items.get(&id)?))) {
             let restriction = Restriction::Large { size, hub_limit: self.item_bytes_max() };
             if !self.lanes.is_served_with(item.lane, restriction) {

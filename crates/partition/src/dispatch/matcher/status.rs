@@ -13,7 +13,7 @@ use crate::dispatch::offer::{Kind, PerKind, WorkName};
 /// Maximum activities examined per instance.
 const ACTIVITIES_MAX: usize = 100;
 /// Maximum items examined for repeated abandonment.
-const GIVEN_BACK_MAX: usize = 10_000;
+const ABANDONED_SCAN_MAX: usize = 10_000;
 
 /// The dispatch status of one item.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -128,23 +128,23 @@ impl Matcher {
         })
     }
 
-    /// Delayed items that were abandoned at least `often` times.
-    pub(in crate::dispatch) fn given_back(&self, often: u32) -> Vec<AbandonedItem> {
+    /// Delayed items that were abandoned at least `times_min` times.
+    pub(in crate::dispatch) fn abandoned_items(&self, times_min: u32) -> Vec<AbandonedItem> {
         let mut found: BTreeMap<&LaneKey, (usize, u32)> = BTreeMap::new();
-        for (_, id) in self.delayed.iter().take(GIVEN_BACK_MAX) {
-            let Some(item) = self.items.get(id).filter(|item| item.given_back >= often) else { continue };
+        for (_, id) in self.delayed.iter().take(ABANDONED_SCAN_MAX) {
+            let Some(item) = self.items.get(id).filter(|item| item.given_back >= times_min) else { continue };
             let Some((key, _)) = self.lanes.key(item.lane) else { continue };
             let (items, most) = found.entry(key).or_default();
             *items += 1;
             *most = (*most).max(item.given_back);
         }
-        let told = |(key, (items, most)): (&LaneKey, (usize, u32))| AbandonedItem {
+        let to_item = |(key, (items, most)): (&LaneKey, (usize, u32))| AbandonedItem {
             kind: key.kind,
             name: key.name.clone(),
             version: key.version.clone(),
             items,
             most,
         };
-        found.into_iter().map(told).collect()
+        found.into_iter().map(to_item).collect()
     }
 }

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use engine::id::PartitionId;
 
-use super::{End, HandOutId, ItemId, Kind, LaneId, Matcher, State, StreamId};
+use super::{DeliveryId, End, ItemId, Kind, LaneId, Matcher, State, StreamId};
 use crate::dispatch::work_index::{HashedMap, WorkHash, shrink_if_sparse};
 use crate::dispatch::work_item::Past;
 
 /// How long a worker's cache entry for a long history is assumed to last.
-const KEPT_FOR: Duration = Duration::from_secs(60);
+const RETENTION: Duration = Duration::from_secs(60);
 /// Maximum sticky instances with long histories. Others are sent their full history.
 const KEPT_MAX: usize = 10_000;
 
@@ -26,13 +26,13 @@ const GENERATION_AGE: Duration = Duration::from_secs(3);
 /// Entries of finished and waiting instances are never looked up, so the older of two generations is dropped
 /// whenever the younger is full or old. The size is therefore independent of the number of instances.
 #[derive(Debug, Default)]
-pub(super) struct RecentKeepers {
+pub(super) struct RecentStickyWorkers {
     young: HashedMap<StreamId>,
     old: HashedMap<StreamId>,
     rotate_at: Duration,
 }
 
-impl RecentKeepers {
+impl RecentStickyWorkers {
     pub(super) fn is_empty(&self) -> bool {
         self.young.is_empty() && self.old.is_empty()
     }
@@ -72,47 +72,48 @@ pub(super) struct StickyWorker {
 
 impl Matcher {
     /// Records whether the worker was asked to cache the orchestration.
-    pub(in crate::dispatch) fn keeps(&mut self, hand_out: HandOutId, past: Past) {
+    pub(in crate::dispatch) fn keeps(&mut self, hand_out: DeliveryId, past: Past) {
         if let Some(out) = self.hand_outs.get_mut(&hand_out) {
             out.past = past;
         }
     }
 
     /// Makes the worker of an accepted turn sticky for the next one.
-    pub(super) fn remember_keeper(&mut self, id: ItemId) {
+    pub(super) fn set_sticky_worker(&mut self, id: ItemId) {
         let Some(item) = self.items.get(&id) else { return };
-        if let (Some(stream), true) = (item.keeper, self.keepers.len() < KEPT_MAX) {
-            let keeper = StickyWorker { stream, partition: item.partition, until: self.now + KEPT_FOR };
-            self.keepers.insert(item.hash, keeper);
+        if let (Some(stream), true) = (item.sticky_worker, self.sticky_workers.len() < KEPT_MAX) {
+            let sticky_worker =
+                StickyWorker { stream, partition: item.partition, until: self.now + RETENTION };
+            self.sticky_workers.insert(item.hash, sticky_worker);
         }
     }
 
     /// Removes and returns the sticky worker for this work.
-    pub(super) fn take_keeper(&mut self, work: WorkHash) -> Option<StreamId> {
-        self.keepers.remove(&work).map(|keeper| keeper.stream)
+    pub(super) fn take_sticky_worker(&mut self, work: WorkHash) -> Option<StreamId> {
+        self.sticky_workers.remove(&work).map(|sticky_worker| sticky_worker.stream)
     }
 
     /// Drops sticky entries after a disconnect, leader change or expiry.
-    pub(super) fn forget_keepers(&mut self, is_gone: impl Fn(&StickyWorker) -> bool) {
-        self.keepers.retain(|_, keeper| !is_gone(keeper));
-        shrink_if_sparse(&mut self.keepers);
+    pub(super) fn evict_sticky_workers(&mut self, is_gone: impl Fn(&StickyWorker) -> bool) {
+        self.sticky_workers.retain(|_, sticky_worker| !is_gone(sticky_worker));
+        shrink_if_sparse(&mut self.sticky_workers);
     }
 
     /// Whether a worker could be handed a turn of this lane now.
-    pub(super) fn has_room(&self, id: StreamId, lane: LaneId) -> bool {
+    pub(super) fn has_capacity(&self, id: StreamId, lane: LaneId) -> bool {
         let stream = self.streams.get(&id).filter(|stream| stream.has_slot(Kind::Turn));
         stream.is_some_and(|stream| self.lanes.is_for(lane, stream.class)) && !self.lanes.is_blocked(lane)
     }
 
     /// Redelivers an item with its history. `false` if the history had been sent already.
-    pub(super) fn give_past(&mut self, hand_out: HandOutId) -> bool {
+    pub(super) fn redeliver_with_history(&mut self, hand_out: DeliveryId) -> bool {
         let past = self.hand_outs.get(&hand_out).map_or(Past::Inline, |out| out.past);
         if !past.is_omitted() {
             return false;
         }
         if past == Past::KnownShort {
             // The worker has probably evicted others too, and a miss costs more than a replay.
-            self.recent_keepers.clear();
+            self.recent_sticky_workers.clear();
         }
         if let Some((id, item)) = self.held(hand_out).and_then(|id| Some((id, self.items.get_mut(&id)?))) {
             item.attempts = item.attempts.saturating_sub(1);

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Action, HandOutId, ItemId, Kind, LaneId, Matcher, Restriction, StreamId};
+use super::{Action, DeliveryId, ItemId, Kind, LaneId, Matcher, Restriction, StreamId};
 
 /// Stands for the worker of a hand-out that only records a failure. Real ids start at 1.
 const NO_WORKER: StreamId = StreamId(0);
@@ -32,13 +32,13 @@ impl Matcher {
     pub(super) fn note_completion(&mut self, id: StreamId, sequence: u64) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         (stream.completed, stream.advanced_at) = (stream.completed.max(sequence), self.now);
-        if self.lanes.taker(stream.class).is_some_and(|taker| taker.is_stalled) {
-            self.reclassify(id, |taker| taker.is_stalled = false);
+        if self.lanes.taker(stream.class).is_some_and(|profile| profile.is_stalled) {
+            self.reclassify(id, |profile| profile.is_stalled = false);
         }
     }
 
     /// The worker has completed another node's activity, which it received before this delivery.
-    pub(in crate::dispatch) fn queue_advanced(&mut self, hand_out: HandOutId) {
+    pub(in crate::dispatch) fn queue_advanced(&mut self, hand_out: DeliveryId) {
         let Some(out) = self.hand_outs.get(&hand_out) else { return };
         let id = out.stream;
         if let Some(stream) = self.streams.get_mut(&id) {
@@ -63,13 +63,13 @@ impl Matcher {
         }
         self.streams.values_mut().for_each(|stream| stream.queued_from = None);
         for id in late.iter().map(|(_, stream, _)| *stream).collect::<BTreeSet<_>>() {
-            self.reclassify(id, |taker| taker.is_stalled = true);
+            self.reclassify(id, |profile| profile.is_stalled = true);
         }
         late.into_iter().for_each(|(hand_out, stream, timeout)| self.time_out(hand_out, stream, timeout));
     }
 
     /// Updates a delivery's timer, and returns the timeout if it has run or been blocked for that long.
-    fn run_timer(&mut self, hand_out: HandOutId, is_oldest: bool) -> Option<Duration> {
+    fn run_timer(&mut self, hand_out: DeliveryId, is_oldest: bool) -> Option<Duration> {
         let out = self.hand_outs.get_mut(&hand_out)?;
         let stream = self.streams.get(&out.stream)?;
         let is_behind = stream.queued_from.is_some_and(|first| out.sequence >= first);
@@ -84,7 +84,7 @@ impl Matcher {
         timeout.or(self.options.activity_max).filter(|timeout| since + *timeout <= self.now)
     }
 
-    fn time_out(&mut self, hand_out: HandOutId, stream: StreamId, timeout: Duration) {
+    fn time_out(&mut self, hand_out: DeliveryId, stream: StreamId, timeout: Duration) {
         let is_running = self.hand_outs.get(&hand_out).is_some_and(|out| out.timer != Timer::Queued);
         let Some((id, item)) = self.held(hand_out).and_then(|id| Some((id, self.items.get(&id)?))) else {
             if is_running {
@@ -120,11 +120,13 @@ impl Matcher {
 
     fn usable_slots(&self, lane: LaneId) -> u64 {
         let streams = self.streams.values().filter(|stream| self.lanes.is_for(lane, stream.class));
-        streams.map(|it| u64::from(it.limits.activities.min(it.at_once).saturating_sub(it.overdue))).sum()
+        streams
+            .map(|it| u64::from(it.limits.activities.min(it.concurrency_max).saturating_sub(it.overdue)))
+            .sum()
     }
 
     /// Stops waiting for a delivery. Its slot stays occupied, because the worker may still be running it.
-    fn expire(&mut self, hand_out: HandOutId) {
+    fn expire(&mut self, hand_out: DeliveryId) {
         let Some(out) = self.hand_outs.get_mut(&hand_out) else { return };
         let (id, quota) = (out.stream, out.quota.take());
         out.timer = Timer::Expired;
@@ -145,7 +147,7 @@ impl Matcher {
 
     /// Has the partition fail the activity, without waiting for a free slot.
     fn fail_timed_out(&mut self, id: ItemId, timeout: Duration) {
-        if let Some(mut assignment) = self.begin_hand_out(id, NO_WORKER, None) {
+        if let Some(mut assignment) = self.begin_delivery(id, NO_WORKER, None) {
             assignment.timed_out = Some(timeout);
             self.actions.push(Action::Assign(assignment));
         }

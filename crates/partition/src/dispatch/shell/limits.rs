@@ -7,7 +7,7 @@ use engine::id::NodeId;
 use runtime::transport::frame::Quotas;
 
 use super::Dispatch;
-use crate::dispatch::matcher::{HandOutId, Matcher};
+use crate::dispatch::matcher::{DeliveryId, Matcher};
 use crate::dispatch::quota::Coordinator;
 
 impl Dispatch {
@@ -25,7 +25,7 @@ impl Dispatch {
     }
 
     /// A worker has completed another node's activity, which it received before this delivery.
-    pub fn queue_advanced(&self, hand_out: HandOutId) {
+    pub fn queue_advanced(&self, hand_out: DeliveryId) {
         self.change_now(|matcher| matcher.queue_advanced(hand_out));
     }
 

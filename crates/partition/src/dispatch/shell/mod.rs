@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 use self::delivery::narrowing::Narrowing;
 use self::delivery::route::Route;
-use super::filter::{Filter, Taker, Whose};
+use super::filter::{Eligibility, Filter, Whose};
 use super::lanes::StreamId;
 use super::matcher::{AbandonedItem, Action, Assignment, ItemStatus, Load, Matcher, WorkerCoverage};
 use super::offer::{Ended, Kind, Offer, PerKind, Queue, Work, WorkName};
@@ -89,7 +89,7 @@ impl Measure {
 
 #[derive(Debug, Default)]
 struct Inner {
-    board: Matcher,
+    matcher: Matcher,
     narrowing: Narrowing,
     routes: BTreeMap<StreamId, Arc<Route>>,
     closed: bool,
@@ -103,7 +103,7 @@ pub struct Worker {
     /// Its concurrency limits as sent; 0 means unspecified.
     pub slots: PerKind<i32>,
     /// Its limit across all kinds, or `u32::MAX` for none.
-    pub at_once: u32,
+    pub concurrency_max: u32,
     /// The history delivery modes that it supports.
     pub past: Past,
     /// The largest work item that it accepts, if known.
@@ -122,7 +122,7 @@ impl Worker {
         Self {
             filter,
             slots,
-            at_once: u32::MAX,
+            concurrency_max: u32::MAX,
             past,
             item_bytes_max: None,
             site: site.to_owned(),
@@ -140,7 +140,7 @@ impl Dispatch {
         claims: Box<dyn Claims>,
         measure: Measure,
     ) -> Self {
-        let inner = Inner { board: Matcher::new(options), ..Inner::default() };
+        let inner = Inner { matcher: Matcher::new(options), ..Inner::default() };
         Self(Arc::new(Shell {
             hub,
             key,
@@ -162,10 +162,10 @@ impl Dispatch {
     pub fn offer(&self, offer: Offer) -> Option<Grant> {
         let now = self.0.measure.clock.monotonic();
         let mut inner = self.lock();
-        inner.board.it_is(now);
-        inner.board.offer(offer);
+        inner.matcher.it_is(now);
+        inner.matcher.offer(offer);
         // An offer can only cause its own assignment.
-        let grant = inner.board.take_assignment().map(|assignment| self.grant(&inner, assignment));
+        let grant = inner.matcher.take_assignment().map(|assignment| self.grant(&inner, assignment));
         self.unlock(inner);
         grant
     }
@@ -173,78 +173,78 @@ impl Dispatch {
     /// A turn's completion was applied; called before that entry's effects are performed. An accepted
     /// turn is offered again by its partition if the inbox holds anything.
     pub fn turn_ended(&self, _partition: PartitionId, instance: &InstanceId, ended: Ended) {
-        self.change(|board| board.ended(WorkName::turn(instance), ended));
+        self.change(|matcher| matcher.ended(WorkName::turn(instance), ended));
     }
 
     /// An activity's completion was applied.
     pub fn activity_ended(&self, key: &ActivityKey, ended: Ended) {
-        self.change(|board| board.ended(WorkName::activity(key), ended));
+        self.change(|matcher| matcher.ended(WorkName::activity(key), ended));
     }
 
     /// An entity batch's completion was applied. An accepted one is followed by another offer if the
     /// mailbox holds anything.
     pub fn batch_ended(&self, entity: &EntityId, ended: Ended) {
-        self.change(|board| board.ended(WorkName::batch(entity.as_instance()), ended));
+        self.change(|matcher| matcher.ended(WorkName::batch(entity.as_instance()), ended));
     }
 
     /// Records the new owner from a partition's log.
     pub fn owned_by(&self, partition: PartitionId, owner: Owner) {
-        self.change(|board| board.owned_by(partition, owner));
+        self.change(|matcher| matcher.owned_by(partition, owner));
     }
 
     /// A partition's last reported lease epoch.
     pub fn lease_epoch(&self, partition: PartitionId) -> Option<LeaseEpoch> {
-        self.lock().board.lease_epoch(partition)
+        self.lock().matcher.lease_epoch(partition)
     }
 
     /// Sets which work non-owner workers may take.
     pub fn allow(&self, policy: &LeasePolicy) {
-        self.change(|board| board.allow(policy));
+        self.change(|matcher| matcher.allow(policy));
     }
 
     /// Whether any of these workers is connected, to this node or through another.
-    pub fn has_workers_of(&self, whose: &Whose) -> bool {
-        self.lock().board.lanes().has_workers_of(whose)
+    pub fn has_workers_of(&self, owner: &Whose) -> bool {
+        self.lock().matcher.lanes().has_workers_of(owner)
     }
 
     /// The number of waiting or running items that workers at a site may take.
     pub fn open_at(&self, site: &str) -> PerKind<usize> {
-        self.lock().board.lanes().open_at(site)
+        self.lock().matcher.lanes().open_at(site)
     }
 
     /// How many workers of each site and app are connected, to this node or through another.
     pub fn parties(&self) -> BTreeMap<(String, String), usize> {
-        self.lock().board.lanes().parties()
+        self.lock().matcher.lanes().parties()
     }
 
     /// Compares the filters of standby workers with those of the owner.
     pub fn standby_gaps(&self, lease: &engine::catalog::Lease) -> super::StandbyGaps {
-        super::standby::gaps(lease, self.lock().board.lanes().takers())
+        super::standby::gaps(lease, self.lock().matcher.lanes().takers())
     }
 
     /// Reports whether another site's workers could run a partition's work.
-    pub fn judge(&self, partition: PartitionId, fitness: &mut WorkerCoverage) {
-        self.lock().board.judge(partition, fitness);
+    pub fn judge(&self, partition: PartitionId, coverage: &mut WorkerCoverage) {
+        self.lock().matcher.judge(partition, coverage);
     }
 
     /// The partition's leadership has ended: forget its offers and hand-outs.
     pub fn reset(&self, partition: PartitionId) {
-        self.change(|board| board.reset(partition));
+        self.change(|matcher| matcher.reset(partition));
     }
 
     /// Releases the slots of a partition that another node now leads.
     pub fn led_elsewhere(&self, partition: PartitionId) {
-        self.change(|board| board.led_elsewhere(partition));
+        self.change(|matcher| matcher.led_elsewhere(partition));
     }
 
     /// Advances the monotonic time. Call it when [`Self::due`] is reached, or ten times a second.
     pub fn tick(&self, now: Duration) {
-        self.change(|board| board.tick(now));
+        self.change(|matcher| matcher.tick(now));
     }
 
     /// When [`Self::tick`] is next due; `None` if no timer is pending.
     pub fn due(&self) -> Option<Duration> {
-        self.lock().board.due()
+        self.lock().matcher.due()
     }
 
     /// Connects a worker. Dropping the stream disconnects it.
@@ -269,7 +269,7 @@ impl Dispatch {
 
     fn connect_with(&self, worker: Worker, node: Option<NodeId>) -> WorkerStream {
         let slots = self.slots(&worker);
-        let Worker { filter, past, site, app, at_once, item_bytes_max, slots: _ } = worker;
+        let Worker { filter, past, site, app, concurrency_max, item_bytes_max, slots: _ } = worker;
         let size = SizeLimit {
             declared: item_bytes_max.map(|bytes| bytes as usize),
             transport: node.map(|_| WORK_BYTES_MAX),
@@ -277,8 +277,8 @@ impl Dispatch {
         };
         let route = Arc::new(Route::new(past, size, node));
         let mut inner = self.lock();
-        let taker = Taker { size, ..Taker::new(filter, site, app) };
-        let id = inner.board.connect(taker, slots, at_once);
+        let profile = Eligibility { size, ..Eligibility::new(filter, site, app) };
+        let id = inner.matcher.connect(profile, slots, concurrency_max);
         if inner.closed {
             // It has no grants yet, so this does not call the matcher.
             route.close();
@@ -300,10 +300,10 @@ impl Dispatch {
         let Measure { clock, metrics, .. } = &self.0.measure;
         let now = clock.monotonic();
         let mut inner = self.lock();
-        inner.board.it_is(now);
+        inner.matcher.it_is(now);
         for token in tokens {
             let work = token.work_name();
-            let Some(held) = inner.board.answered(token.hand_out, work, token.epoch) else { continue };
+            let Some(held) = inner.matcher.answered(token.hand_out, work, token.epoch) else { continue };
             let seconds = match work.kind {
                 Kind::Turn => &metrics.turn_seconds,
                 Kind::Activity => &metrics.activity_seconds,
@@ -317,41 +317,41 @@ impl Dispatch {
     /// The node of the remote worker that still holds this delivery.
     pub fn holder(&self, token: &Token) -> Option<NodeId> {
         let inner = self.lock();
-        let stream = inner.board.holder(token.hand_out, token.work_name(), token.epoch)?;
+        let stream = inner.matcher.holder(token.hand_out, token.work_name(), token.epoch)?;
         inner.routes.get(&stream)?.node
     }
 
     /// Reports that a response did not reach the partition, or that its outcome is unknown.
     pub fn unanswered(&self, token: &Token) {
         let work = token.work();
-        self.change(|board| board.unanswered(token.hand_out, &work));
+        self.change(|matcher| matcher.unanswered(token.hand_out, &work));
     }
 
     /// Handles an item that a worker abandoned.
     pub fn abandoned(&self, token: &Token) {
         let work = token.work();
-        self.change(|board| board.abandoned(token.hand_out, &work, token.epoch));
+        self.change(|matcher| matcher.abandoned(token.hand_out, &work, token.epoch));
     }
 
     /// Immediately reassigns an item whose worker reported `name` as unregistered.
-    pub fn lacked(&self, token: &Token, name: &str) {
+    pub fn reassign_unregistered(&self, token: &Token, name: &str) {
         let work = token.work();
-        self.change(|board| board.lacked((token.hand_out, token.epoch), &work, name));
+        self.change(|matcher| matcher.reassign_unregistered((token.hand_out, token.epoch), &work, name));
     }
 
     /// Redelivers an item after an invalid response, to this or another worker.
-    pub fn spoilt(&self, token: &Token) {
+    pub fn on_invalid_response(&self, token: &Token) {
         let work = token.work();
         if let Task::Batch { delivered, .. } = token.task {
-            self.lock().narrowing.spoilt(work.clone(), delivered as usize);
+            self.lock().narrowing.on_invalid_response(work.clone(), delivered as usize);
         }
-        self.change(|board| board.spoilt(token.hand_out, &work, token.epoch));
+        self.change(|matcher| matcher.on_invalid_response(token.hand_out, &work, token.epoch));
     }
 
     /// Redelivers a turn to another worker after a response without a token.
     pub fn unnamed(&self, instance: &InstanceId) {
         let work = Work::Turn { instance: instance.clone() };
-        self.change(|board| board.unnamed(&work));
+        self.change(|matcher| matcher.unnamed(&work));
     }
 
     /// Ends all current and future worker streams.
@@ -386,7 +386,7 @@ impl Dispatch {
     /// Waiting work by name, for diagnosing why it is pending.
     pub fn queues(&self) -> Vec<Queue> {
         let inner = self.lock();
-        let view = inner.board.lanes().view().filter(|(_, waiting, _)| *waiting > 0);
+        let view = inner.matcher.lanes().view().filter(|(_, waiting, _)| *waiting > 0);
         view.map(|(key, waiting, taken)| Queue {
             kind: key.kind,
             name: key.name.clone(),
@@ -399,17 +399,17 @@ impl Dispatch {
 
     /// The status of each of an instance's items in the matcher.
     pub fn standings(&self, instance: &InstanceId) -> Vec<ItemStatus> {
-        self.lock().board.standings(instance)
+        self.lock().matcher.standings(instance)
     }
 
-    /// Delayed items that were abandoned at least `often` times.
-    pub fn given_back(&self, often: u32) -> Vec<AbandonedItem> {
-        self.lock().board.given_back(often)
+    /// Delayed items that were abandoned at least `times_min` times.
+    pub fn abandoned_items(&self, times_min: u32) -> Vec<AbandonedItem> {
+        self.lock().matcher.abandoned_items(times_min)
     }
 
     /// Counts of waiting and in-flight items.
     pub fn load(&self) -> Load {
-        self.lock().board.load()
+        self.lock().matcher.load()
     }
 
     /// How many workers are connected.
@@ -429,15 +429,15 @@ impl Dispatch {
 
     fn change<T>(&self, step: impl FnOnce(&mut Matcher) -> T) -> T {
         let mut inner = self.lock();
-        let result = step(&mut inner.board);
+        let result = step(&mut inner.matcher);
         self.unlock(inner);
         result
     }
 
     /// Ends a matcher step. Every change must be followed by this.
     fn unlock(&self, inner: MutexGuard<'_, Inner>) {
-        let is_due = inner.board.due().is_some();
-        if inner.board.has_actions() {
+        let is_due = inner.matcher.due().is_some();
+        if inner.matcher.has_actions() {
             self.perform(inner);
         } else {
             drop(inner);
@@ -449,23 +449,23 @@ impl Dispatch {
 
     fn grant(&self, inner: &Inner, assignment: Assignment) -> Grant {
         let (route, hub_limit) =
-            (inner.routes.get(&assignment.stream).cloned(), inner.board.item_bytes_max());
+            (inner.routes.get(&assignment.stream).cloned(), inner.matcher.item_bytes_max());
         Grant { dispatch: self.clone(), assignment, route, hub_limit, open: true }
     }
 
     /// Releases the lock and executes the matcher's actions.
     fn perform(&self, mut inner: MutexGuard<'_, Inner>) {
-        let actions = inner.board.take_actions();
+        let actions = inner.matcher.take_actions();
         let prepare = |action| match action {
-            Action::Assign(assignment) => Do::Claim(self.grant(&inner, assignment)),
-            Action::Refill(partition) => Do::Refill(partition),
+            Action::Assign(assignment) => DispatchAction::Claim(self.grant(&inner, assignment)),
+            Action::Refill(partition) => DispatchAction::Refill(partition),
         };
-        let todo: Vec<Do> = actions.into_iter().map(prepare).collect();
+        let todo: Vec<DispatchAction> = actions.into_iter().map(prepare).collect();
         drop(inner);
         for action in todo {
             match action {
-                Do::Claim(grant) => grant.claim(),
-                Do::Refill(partition) => self.0.claims.refill(partition),
+                DispatchAction::Claim(grant) => grant.claim(),
+                DispatchAction::Refill(partition) => self.0.claims.refill(partition),
             }
         }
     }
@@ -473,13 +473,13 @@ impl Dispatch {
     fn disconnect(&self, id: StreamId) {
         let mut inner = self.lock();
         inner.routes.remove(&id);
-        inner.board.disconnect(id);
+        inner.matcher.disconnect(id);
         self.unlock(inner);
     }
 }
 
 #[derive(Debug)]
-enum Do {
+enum DispatchAction {
     Claim(Grant),
     Refill(PartitionId),
 }

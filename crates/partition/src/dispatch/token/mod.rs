@@ -9,7 +9,7 @@ use engine::id::{EntityId, Epoch, HubId, InstanceId, LeaseEpoch, Lineage, Partit
 use engine::partition::command::{ActivityKey, TokenEpoch};
 use engine::time::Timestamp;
 
-use super::matcher::HandOutId;
+use super::matcher::DeliveryId;
 use super::offer::{Kind, Work, WorkName};
 
 const VERSION: u8 = 1;
@@ -52,7 +52,7 @@ pub struct Token {
     pub task: Task,
     /// The attempt number, starting at 1.
     pub attempt: u32,
-    pub hand_out: HandOutId,
+    pub hand_out: DeliveryId,
 }
 
 /// Which work of an execution a token is for.
@@ -218,7 +218,7 @@ impl Token {
                 _ => return None,
             },
             attempt: from.number_u32()?,
-            hand_out: HandOutId(from.number()?),
+            hand_out: DeliveryId(from.number()?),
         })
     }
 }
@@ -233,7 +233,7 @@ pub(super) struct TokenRef<'a> {
     pub(super) execution: &'a str,
     pub(super) task: Task,
     pub(super) attempt: u32,
-    pub(super) hand_out: HandOutId,
+    pub(super) hand_out: DeliveryId,
 }
 
 impl TokenRef<'_> {

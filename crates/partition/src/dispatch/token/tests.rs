@@ -16,7 +16,7 @@ fn turn() -> Token {
         execution: "0123456789abcdef0123456789abcdef".into(),
         task: Task::Turn { turn: 9, delivered: 4, started_at: Timestamp::new(1_795_000_000, 123_456_789) },
         attempt: 2,
-        hand_out: HandOutId(77),
+        hand_out: DeliveryId(77),
     }
 }
 
@@ -110,7 +110,7 @@ fn the_largest_ids_fit_a_token() {
         instance: InstanceId::parse(&"𝄞".repeat(250)).expect("an id"),
         execution: "x".repeat(1_024),
         epoch: Epoch { lineage: Lineage(u64::MAX), lease: LeaseEpoch(u64::MAX), term: u64::MAX },
-        hand_out: HandOutId(u64::MAX),
+        hand_out: DeliveryId(u64::MAX),
         ..turn()
     };
     assert_eq!(Token::parse(&token.sign(&KEY), HUB, &KEY), Ok(token));

@@ -230,7 +230,7 @@ impl Item {
             }
         }
         put_string(&mut out, WORK_ITEM_TOKEN, token);
-        debug_assert_eq!(out.len(), bytes, "a work item's length was foretold");
+        debug_assert_eq!(out.len(), bytes, "a work item has its predicted length");
         add(&counts.bytes, bytes);
         Encoded::Bytes(out.into())
     }
@@ -248,8 +248,8 @@ pub(super) fn shorten(batch: &mut view::Batch, bytes_max: usize) {
 fn named(entity: &EntityId, operation: &Bytes) -> Option<Bytes> {
     /// `requestId`, which both kinds of operation begin with.
     const ID: u8 = 0x0a;
-    let (_, said) = kind_in(operation)?;
-    if said.first() == Some(&ID) {
+    let (_, payload) = kind_in(operation)?;
+    if payload.first() == Some(&ID) {
         return None;
     }
     let id = hex::id_of(&[entity.as_str().as_bytes(), &operation[..]].concat());

@@ -72,8 +72,8 @@ fn a_turn_is_spliced_from_stored_chunks_and_new_events() {
     assert_eq!((request.instance_id.as_str(), request.execution_id.as_deref()), ("order-1", Some("e1")));
     assert_eq!(request.past_events.len(), 3);
     let sent: Vec<Vec<u8>> = request.new_events.iter().map(Message::encode_to_vec).collect();
-    let meant: Vec<Vec<u8>> = new.iter().map(Message::encode_to_vec).collect();
-    assert_eq!(sent, meant);
+    let expected: Vec<Vec<u8>> = new.iter().map(Message::encode_to_vec).collect();
+    assert_eq!(sent, expected);
     assert_eq!(request.orchestration_trace_context.and_then(|trace| trace.span_id).as_deref(), Some("s"));
     let view = counts.view();
     assert_eq!((view.turns, view.events_new), (1, 2));
@@ -123,16 +123,16 @@ fn sent(turn: &Item, past: Past) -> wire::OrchestratorRequest {
 fn a_long_history_is_cached_by_the_worker_and_then_omitted() {
     let [short, long] = [10, 20 << 10]
         .map(|bytes| turn(vec![stored(&[raised("a", &"x".repeat(bytes))])], &[raised("b", "1")]));
-    let told = |turn: &Item, past| {
+    let sizes = |turn: &Item, past| {
         let request = sent(turn, past);
         (request.past_events.len(), request.new_events.len(), Keep::of(&request))
     };
-    assert_eq!(told(&long, Past::Streamed), (1, 1, None), "this worker keeps nothing");
-    assert_eq!(told(&long, Past::Kept), (1, 1, Some(Keep::FromNow)));
+    assert_eq!(sizes(&long, Past::Streamed), (1, 1, None), "this worker keeps nothing");
+    assert_eq!(sizes(&long, Past::Kept), (1, 1, Some(Keep::FromNow)));
     let last = prost_types::Timestamp { seconds: 6, nanos: 2 };
-    assert_eq!(told(&long, Past::Known), (0, 1, Some(Keep::Since(last))));
-    assert_eq!(told(&short, Past::KeptShort), (1, 1, None));
-    assert_eq!(told(&short, Past::KnownShort), (0, 1, None));
+    assert_eq!(sizes(&long, Past::Known), (0, 1, Some(Keep::Since(last))));
+    assert_eq!(sizes(&short, Past::KeptShort), (1, 1, None));
+    assert_eq!(sizes(&short, Past::KnownShort), (0, 1, None));
 }
 
 #[test]
@@ -247,12 +247,12 @@ fn a_turn_is_sent_up_to_the_last_byte_that_workers_accept_beside_a_second_token(
 #[test]
 fn a_token_names_the_work_it_was_made_for() {
     let assignment = |work| Assignment {
-        hand_out: super::super::matcher::HandOutId(8),
+        hand_out: super::super::matcher::DeliveryId(8),
         stream: super::super::lanes::StreamId(1),
         partition: PartitionId(2),
         work: std::sync::Arc::new(work),
         attempt: 3,
-        goes_on: false,
+        is_cached: false,
         turns_held: 1,
         timed_out: None,
     };

@@ -67,8 +67,8 @@ impl Demand {
     }
 
     /// Urgent records without a turn come from the leader itself, such as fired timers.
-    fn may_be_held(self, patience: Duration) -> bool {
-        !self.is_pressing && (!patience.is_zero() || !self.turn_time.is_zero())
+    fn may_be_held(self, delay_max: Duration) -> bool {
+        !self.is_pressing && (!delay_max.is_zero() || !self.turn_time.is_zero())
     }
 }
 
@@ -144,8 +144,8 @@ impl Throughput {
 }
 
 impl CommitPolicy {
-    /// Adds records that are due after `patience`, unless they are held.
-    pub(super) fn add(&mut self, demand: Demand, patience: Duration, now: Duration) {
+    /// Adds records that are due after `delay_max`, unless they are held.
+    pub(super) fn add(&mut self, demand: Demand, delay_max: Duration, now: Duration) {
         if now >= self.window.began_at + WINDOW {
             self.next_window(now);
         }
@@ -159,8 +159,8 @@ impl CommitPolicy {
         let wait = match group.goal {
             Goal::Fill(target) if group.results >= target => Duration::ZERO,
             Goal::Probe if group.results >= CAPACITY_MAX => Duration::ZERO,
-            Goal::Fill(_) | Goal::Probe if demand.may_be_held(patience) => patience.max(HOLD_MAX),
-            Goal::Fill(_) | Goal::Probe | Goal::Prompt => patience,
+            Goal::Fill(_) | Goal::Probe if demand.may_be_held(delay_max) => delay_max.max(HOLD_MAX),
+            Goal::Fill(_) | Goal::Probe | Goal::Prompt => delay_max,
         };
         group.due_at = group.due_at.min(now + wait);
         self.group = Some(group);

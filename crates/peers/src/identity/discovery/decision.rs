@@ -51,11 +51,12 @@ pub(super) fn decide(config: &Bootstrap, own: &Status, previous: &Round, round: 
         round.iter().enumerate().filter_map(|(at, it)| Some((at, it.as_ref().ok()?))).collect();
     let (empty, members): (Vec<_>, Vec<_>) = reports.into_iter().partition(|(_, it)| it.cluster.is_empty());
     for (at, status) in &empty {
-        if let Some((twin, _)) = empty.iter().find(|(other, it)| other != at && it.nonce == status.nonce) {
+        if let Some((duplicate, _)) = empty.iter().find(|(other, it)| other != at && it.nonce == status.nonce)
+        {
             return conflict(format!(
                 "the addresses of {} and {} reach the same node",
                 name(*at),
-                name(*twin)
+                name(*duplicate)
             ));
         }
     }

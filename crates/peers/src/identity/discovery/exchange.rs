@@ -21,7 +21,7 @@ use crate::Refusal;
 use crate::identity::admission::{self, Answer, JoinCredential, Joins};
 use crate::identity::joining::{self, ANSWER_BYTES_MAX, ANSWERED_WITHIN};
 use crate::net::handshake::HandshakeError;
-use crate::net::wire::{GREETING_BYTES_MAX, Incoming, say};
+use crate::net::wire::{HANDSHAKE_BYTES_MAX, Incoming, write_message};
 use crate::net::{Connector, tls};
 
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -83,12 +83,13 @@ impl Client {
     ) -> Result<Reply, HandshakeError> {
         let stream = self.connector.connect(address).await.map_err(HandshakeError::Broken)?;
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.tls));
-        let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::trouble)?;
+        let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::classify_error)?;
         let proofs = self.secret.proofs(stream.get_ref().1).map_err(HandshakeError::Broken)?;
-        say(&mut stream, &Request { proof: proofs.client.as_bytes().to_vec(), join })
+        write_message(&mut stream, &Request { proof: proofs.client.as_bytes().to_vec(), join })
             .await
-            .map_err(tls::trouble)?;
-        let reply: Reply = Incoming::new(ANSWER_BYTES_MAX).hear(&mut stream).await.map_err(tls::trouble)?;
+            .map_err(tls::classify_error)?;
+        let reply: Reply =
+            Incoming::new(ANSWER_BYTES_MAX).read_message(&mut stream).await.map_err(tls::classify_error)?;
         if proofs.server == reply.proof[..] {
             Ok(reply)
         } else {
@@ -114,8 +115,10 @@ impl Authenticated {
         secret: Option<&SecretFile>,
     ) -> Result<Self, HandshakeError> {
         let request =
-            timeout(PROBE_TIMEOUT, Incoming::new(GREETING_BYTES_MAX).hear::<Request>(&mut stream)).await;
-        let Request { proof, join } = request.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)?;
+            timeout(PROBE_TIMEOUT, Incoming::new(HANDSHAKE_BYTES_MAX).read_message::<Request>(&mut stream))
+                .await;
+        let Request { proof, join } =
+            request.map_err(|_| HandshakeError::Late)?.map_err(tls::classify_error)?;
         let proofs = secret.ok_or_else(wrong_secret).and_then(SecretFile::read).and_then(|secret| {
             secret
                 .proofs(stream.get_ref().1)
@@ -144,10 +147,10 @@ impl Authenticated {
 
 async fn send(stream: &mut TlsStream<TcpStream>, reply: &Reply) -> Result<(), HandshakeError> {
     let sending = async {
-        say(&mut *stream, reply).await?;
+        write_message(&mut *stream, reply).await?;
         stream.shutdown().await
     };
-    timeout(PROBE_TIMEOUT, sending).await.map_err(|_| HandshakeError::Late)?.map_err(tls::trouble)
+    timeout(PROBE_TIMEOUT, sending).await.map_err(|_| HandshakeError::Late)?.map_err(tls::classify_error)
 }
 
 impl Joins {

@@ -27,7 +27,7 @@ use self::exchange::Client;
 pub use self::secret::SecretFile;
 use super::ca::CertificateAuthority;
 use super::files::{Files, NodeRecord};
-use super::joining::{self, Wanted};
+use super::joining::{self, JoinProperties};
 use super::{Unusable, bootstrap};
 use crate::Refusal;
 use crate::net::{Connector, tls};
@@ -159,7 +159,7 @@ impl<'a> Discovery<'a> {
         members: &[usize],
     ) -> Result<Result<NodeRecord, Refusal>, Refusal> {
         let Config { location, node, bootstrap, .. } = self.config;
-        let wanted = Wanted {
+        let wanted = JoinProperties {
             name: me.name.clone(),
             address: me.address.clone(),
             fault_domain: location.fault_domain.clone(),
@@ -178,11 +178,11 @@ impl<'a> Discovery<'a> {
                 Ok((Some(answer), ca_key)) if answer.code.is_empty() => {
                     let (record, credentials, _) = joining::read_answer(wanted, key, answer)?;
                     let ca = CertificateAuthority::load(record.cluster, credentials.ca.clone(), &ca_key);
-                    self.files.keep_authority(&ca.map_err(|why| unusable(&why))?)?;
+                    self.files.persist_ca_key(&ca.map_err(|why| unusable(&why))?)?;
                     self.files.keep(&record, &credentials)?;
                     return Ok(Ok(record));
                 }
-                Ok((Some(answer), _)) => Refusal::told(&answer.code, &answer.text).text,
+                Ok((Some(answer), _)) => Refusal::from_peer(&answer.code, &answer.text).text,
                 Ok((None, _)) => "it is no longer a member".to_owned(),
                 Err(why) => why.text,
             };

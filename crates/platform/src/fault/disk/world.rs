@@ -141,7 +141,7 @@ impl World {
         self.faults.capacity.map_or(1 << 40, |capacity| capacity.saturating_sub(self.used()))
     }
 
-    fn room_for(&self, inode: InodeId, len: u64) -> io::Result<()> {
+    fn check_space(&self, inode: InodeId, len: u64) -> io::Result<()> {
         let grows = len.saturating_sub(self.inode(inode)?.len());
         if grows > 0 && grows > self.free() { Err(full()) } else { Ok(()) }
     }
@@ -221,7 +221,7 @@ impl World {
     pub(super) fn write(&mut self, inode: InodeId, bytes: &[u8], offset: u64) -> io::Result<()> {
         let fate = self.io()?;
         let end = offset.checked_add(len_u64(bytes.len())).ok_or(io::ErrorKind::InvalidInput)?;
-        self.room_for(inode, end)?;
+        self.check_space(inode, end)?;
         self.counters.writes += 1;
         self.counters.bytes_written += len_u64(bytes.len());
         if fate == Fate::Lives && self.faults.writes_to_fail > 0 {
@@ -270,7 +270,7 @@ impl World {
     }
 
     pub(super) fn set_len(&mut self, inode: InodeId, len: u64) -> io::Result<()> {
-        self.room_for(inode, len)?;
+        self.check_space(inode, len)?;
         if self.io_perhaps()? {
             self.inode_mut(inode)?.set_len(len);
         }

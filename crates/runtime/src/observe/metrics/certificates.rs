@@ -51,21 +51,25 @@ pub struct CertificateMetrics {
 
 impl CertificateMetrics {
     /// Records a certificate's expiry as Unix time.
-    pub fn ends(&self, whose: Certificate, at: Option<Duration>) {
+    pub fn ends(&self, certificate: Certificate, at: Option<Duration>) {
         let Some(at) = at else { return };
-        let labels = vec![("certificate", whose.label().to_owned())];
+        let labels = vec![("certificate", certificate.label().to_owned())];
         self.ends.get_or_create(&labels).set(i64::try_from(at.as_secs()).unwrap_or(i64::MAX));
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(whose, at);
+        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(certificate, at);
     }
 
     /// Whether the certificate has expired or expires soon.
-    pub fn is_soon(&self, whose: Certificate, now: Duration) -> bool {
-        self.soon(now).iter().any(|(found, _)| *found == whose)
+    pub fn is_soon(&self, certificate: Certificate, now: Duration) -> bool {
+        self.soon(now).iter().any(|(found, _)| *found == certificate)
     }
 
     /// Certificates that have expired or expire soon, with their expiry times.
     pub fn soon(&self, now: Duration) -> Vec<(Certificate, Duration)> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.iter().filter(|(_, at)| **at <= now + WARN_BEFORE).map(|(whose, at)| (*whose, *at)).collect()
+        known
+            .iter()
+            .filter(|(_, at)| **at <= now + WARN_BEFORE)
+            .map(|(certificate, at)| (*certificate, *at))
+            .collect()
     }
 }

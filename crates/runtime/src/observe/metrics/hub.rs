@@ -103,7 +103,7 @@ pub(super) struct HubFamilies {
     pub(super) instances: Gauges,
     pub(super) stuck: Gauges,
     pub(super) stuck_entities: Gauges,
-    pub(super) troubled_locks: Gauges,
+    pub(super) lock_issues: Gauges,
     pub(super) started: Counters,
     pub(super) ended: Counters,
     pub(super) purged: Counters,
@@ -141,7 +141,7 @@ impl HubFamilies {
             instances: Gauges::default(),
             stuck: Gauges::default(),
             stuck_entities: Gauges::default(),
-            troubled_locks: Gauges::default(),
+            lock_issues: Gauges::default(),
             started: Counters::default(),
             ended: Counters::default(),
             purged: Counters::default(),
@@ -257,7 +257,7 @@ impl HubFamilies {
             &self.workers,
             &self.stuck,
             &self.stuck_entities,
-            &self.troubled_locks,
+            &self.lock_issues,
             &self.instances,
         ];
         let histograms = [

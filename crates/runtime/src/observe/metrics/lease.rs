@@ -24,12 +24,12 @@ pub struct LeaseMetrics {
     pub silent: Gauge,
     /// App lease requests sent to the catalog and partitions.
     pub messages: Counter,
-    shown: Mutex<Shown>,
+    shown: Mutex<ExportedSeries>,
 }
 
 /// The currently exported series.
 #[derive(Debug, Default)]
-struct Shown {
+struct ExportedSeries {
     hubs: BTreeSet<String>,
     sites: BTreeSet<(String, String)>,
     work: BTreeSet<Labels>,
@@ -37,11 +37,11 @@ struct Shown {
 
 /// Gauge values for one hub.
 #[derive(Debug, Clone, Default)]
-pub struct LeaseSeen {
+pub struct LeaseGauges {
     /// The hub's name.
     pub hub: String,
     /// The catalog's lease data is missing or stale, so only `leaderless` is valid.
-    pub is_unheard: bool,
+    pub is_stale: bool,
     /// Each site and whether it owns the hub. Empty if another node reports ownership.
     pub sites: Vec<(String, bool)>,
     /// The app lease's epoch.
@@ -63,13 +63,13 @@ pub struct LeaseSeen {
 
 impl LeaseMetrics {
     /// Replaces all exported series.
-    pub fn show(&self, all: &[LeaseSeen]) {
+    pub fn show(&self, all: &[LeaseGauges]) {
         let of_hubs = [&self.leaderless, &self.epoch, &self.unowned, &self.moving, &self.behind];
-        let mut now = Shown::default();
+        let mut now = ExportedSeries::default();
         for seen in all {
-            let heard = |number| (!seen.is_unheard).then_some(number);
+            let if_known = |number| (!seen.is_stale).then_some(number);
             let [epoch, unowned, moving, behind] =
-                [seen.epoch, seen.unowned, seen.moving, seen.behind].map(heard);
+                [seen.epoch, seen.unowned, seen.moving, seen.behind].map(if_known);
             for (family, number) in
                 of_hubs.into_iter().zip([Some(seen.leaderless), epoch, unowned, moving, behind])
             {
@@ -85,7 +85,7 @@ impl LeaseMetrics {
                 now.sites.insert((seen.hub.clone(), site.clone()));
             }
         }
-        for (labels, count) in all.iter().flat_map(LeaseSeen::work) {
+        for (labels, count) in all.iter().flat_map(LeaseGauges::work) {
             self.work.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
             now.work.insert(labels);
         }
@@ -105,7 +105,7 @@ impl LeaseMetrics {
     }
 }
 
-impl LeaseSeen {
+impl LeaseGauges {
     fn work(&self) -> impl Iterator<Item = (Labels, usize)> {
         self.work.iter().flat_map(|(site, [turns, activities, batches])| {
             let kinds = [("turn", *turns), ("activity", *activities), ("entity", *batches)];
@@ -137,7 +137,8 @@ mod tests {
     fn stale_series_are_removed() {
         let metrics = Metrics::new("", Duration::ZERO);
         let sites = |west: bool| vec![("west".to_owned(), west), ("east".to_owned(), !west)];
-        let seen = |sites| LeaseSeen { hub: "orders".to_owned(), sites, epoch: 3, ..LeaseSeen::default() };
+        let seen =
+            |sites| LeaseGauges { hub: "orders".to_owned(), sites, epoch: 3, ..LeaseGauges::default() };
         let lines = || -> Vec<String> {
             let text = metrics.classic();
             let of_lease = text.lines().filter(|line| line.contains("{hub=")).map(str::to_owned);
@@ -148,13 +149,13 @@ mod tests {
         metrics.leases.show(&[seen(sites(false))]);
         assert!(lines().contains(&"outlast_hub_owner{hub=\"orders\",site=\"west\"} 0".to_owned()));
         let open = |turns| vec![("west".to_owned(), [turns, 0, 0])];
-        let worked = LeaseSeen { work: open(7), app: "shop".to_owned(), ..seen(sites(false)) };
+        let worked = LeaseGauges { work: open(7), app: "shop".to_owned(), ..seen(sites(false)) };
         metrics.leases.show(&[worked]);
         let turns = r#"outlast_work_at_site{hub="orders",site="west",app="shop",kind="turn"} 7"#;
         assert!(metrics.classic().lines().any(|line| line == turns), "{}", metrics.classic());
         metrics.leases.show(&[seen(Vec::new())]);
         assert!(!metrics.classic().contains("outlast_work_at_site{"));
-        assert_eq!(lines(), ["outlast_lease_epoch{hub=\"orders\"} 3"], "another node says who owns it");
+        assert_eq!(lines(), ["outlast_lease_epoch{hub=\"orders\"} 3"], "another node reports its owner");
         metrics.leases.show(&[]);
         assert!(lines().is_empty());
     }
@@ -163,8 +164,8 @@ mod tests {
     fn only_leaderless_partitions_are_exported_while_the_lease_is_unknown() {
         let metrics = Metrics::new("", Duration::ZERO);
         let hub = "orders".to_owned();
-        metrics.leases.show(&[LeaseSeen { hub: hub.clone(), unowned: 9, ..LeaseSeen::default() }]);
-        metrics.leases.show(&[LeaseSeen { hub, is_unheard: true, leaderless: 8, ..LeaseSeen::default() }]);
+        metrics.leases.show(&[LeaseGauges { hub: hub.clone(), unowned: 9, ..LeaseGauges::default() }]);
+        metrics.leases.show(&[LeaseGauges { hub, is_stale: true, leaderless: 8, ..LeaseGauges::default() }]);
         let text = metrics.classic();
         let of_hub: Vec<&str> = text.lines().filter(|line| line.contains("{hub=")).collect();
         assert_eq!(of_hub, [r#"outlast_partitions_without_leader{hub="orders"} 8"#]);

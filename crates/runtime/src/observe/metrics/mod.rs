@@ -32,7 +32,7 @@ pub use exposition::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 pub use faults::FaultMetrics;
 pub use hosting::HostingMetrics;
 pub use hub::HubMetrics;
-pub use lease::{LeaseMetrics, LeaseSeen};
+pub use lease::{LeaseGauges, LeaseMetrics};
 pub use link::{LinkGauges, LinkMetrics};
 pub use reference::reference_page;
 pub use register::{Described, Register};
@@ -115,7 +115,7 @@ pub struct LogMetrics {
     /// Unix time of the last completed scrub, in seconds.
     pub scrubbed_at: Gauge,
     /// Table files in which a scrub found corruption.
-    pub rotted: Gauge,
+    pub corrupted: Gauge,
 }
 
 /// Metrics summed over the node's partitions.
@@ -130,9 +130,9 @@ pub struct PartitionMetrics {
     /// Witnesses whose log has reached its size limit.
     pub witnesses_full: Gauge,
     /// Replicas with a state mismatch that no majority can resolve.
-    pub disputed: Gauge,
+    pub state_mismatches: Gauge,
     /// Recovering replicas, which may have lost acknowledged entries.
-    pub in_doubt: Gauge,
+    pub recovering: Gauge,
     /// 1 while this node detects a catalog rollback.
     pub catalog_older: Gauge,
     /// Partitions of the whole cluster in declared quorum loss.
@@ -281,14 +281,14 @@ impl Metrics {
     }
 
     /// Sets the number of a hub's locks with one kind of issue. `None` if it is unknown.
-    pub fn set_troubled_locks(&self, hub: &str, trouble: &str, count: Option<usize>) {
-        let labels = vec![("hub", hub.to_owned()), ("trouble", trouble.to_owned())];
+    pub fn set_lock_issues(&self, hub: &str, condition: &str, count: Option<usize>) {
+        let labels = vec![("hub", hub.to_owned()), ("trouble", condition.to_owned())];
         match count {
             Some(count) => {
-                self.hubs.troubled_locks.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
+                self.hubs.lock_issues.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
             }
             None => {
-                self.hubs.troubled_locks.remove(&labels);
+                self.hubs.lock_issues.remove(&labels);
             }
         }
     }
@@ -335,7 +335,7 @@ mod tests {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         drop((metrics.hub("old"), metrics.hub("new")));
         metrics.set_stuck("old", Some(1), Some(1));
-        metrics.set_troubled_locks("old", "deadlock", Some(1));
+        metrics.set_lock_issues("old", "deadlock", Some(1));
         metrics.set_instances("old", "running", 1);
         metrics.forget_hub("old");
         let text = metrics.open_metrics();

@@ -125,7 +125,7 @@ impl Register {
             "entity_locks_troubled",
             "hub, trouble",
             "Entity locks that cannot be released: `orphaned` or `deadlock`",
-            hubs.troubled_locks.clone(),
+            hubs.lock_issues.clone(),
         );
         self.add("instances_started", "hub", "Instances created", hubs.started.clone());
         self.add(
@@ -294,7 +294,12 @@ impl Register {
         );
         let scrubbed = "Unix time of the last completed scrub; 0 if there has been none since startup";
         self.seconds("tables_scrubbed_timestamp", "", scrubbed, log.scrubbed_at.clone());
-        self.add("tables_rotted", "", "Table files in which a scrub found corrupt rows", log.rotted.clone());
+        self.add(
+            "tables_rotted",
+            "",
+            "Table files in which a scrub found corrupt rows",
+            log.corrupted.clone(),
+        );
     }
 
     pub(super) fn partitions(&mut self, partitions: &PartitionMetrics) {
@@ -308,10 +313,10 @@ impl Register {
         );
         let full = "Witness replicas that have reached their Raft log limit";
         self.add("partitions_witness_full", "", full, partitions.witnesses_full.clone());
-        let disputed = "Replicas with a state mismatch that no majority can resolve";
-        self.add("partitions_disputed", "", disputed, partitions.disputed.clone());
-        let in_doubt = "Recovering replicas, which may have lost acknowledged log entries";
-        self.add("partitions_in_doubt", "", in_doubt, partitions.in_doubt.clone());
+        let mismatched = "Replicas with a state mismatch that no majority can resolve";
+        self.add("partitions_disputed", "", mismatched, partitions.state_mismatches.clone());
+        let recovering = "Recovering replicas, which may have lost acknowledged log entries";
+        self.add("partitions_in_doubt", "", recovering, partitions.recovering.clone());
         let older = "1 while this node detects a catalog rollback";
         self.add("catalog_older", "", older, partitions.catalog_older.clone());
         let lost = "Partitions of all task hubs that have lost their quorum, as this node sees them";

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use engine::catalog::{Lease, LeaseChange, news_of_lease};
+use engine::catalog::{Lease, LeaseChange, lease_events_since};
 use engine::id::PartitionId;
 use engine::partition::command::Command;
-use engine::partition::feed::command::{LeasePlace, TellOfLease};
+use engine::partition::feed::command::{LeaseCursor, TellOfLease};
 use engine::partition::feed::{Lifecycle, LifecycleEvent};
 use partition::messages::{Query, Request};
 
@@ -17,15 +17,15 @@ use crate::cluster::World;
 use crate::cluster::process::{CATALOG, HUB};
 use crate::violation::{Violation, require};
 
-const TOLD_IN: PartitionId = PartitionId(0);
+const LEASE_FEED_PARTITION: PartitionId = PartitionId(0);
 
 /// Checks MovesAreToldOnce.
-pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
-    let (mut told, mut epoch) = (BTreeSet::new(), 0);
+pub(super) fn check_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
+    let (mut reported, mut epoch) = (BTreeSet::new(), 0);
     for event in events.iter().filter_map(|event| event.lease.as_ref()) {
         // An owner site may fail and recover repeatedly. Its recovery event has no timestamp.
         let is_of_move = event.what() != Lifecycle::Unowned && event.at.is_some();
-        let is_new = !is_of_move || told.insert((event.epoch, event.what));
+        let is_new = !is_of_move || reported.insert((event.epoch, event.what));
         require(is_new && event.epoch >= epoch, "MovesAreToldOnce", || {
             format!("{event:?} is told again, or after epoch {epoch}")
         })?;
@@ -36,30 +36,36 @@ pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
 
 impl World {
     /// Step 1: reads the feed's lease cursor.
-    pub(super) fn look_for_news(&mut self) {
-        self.errand_question(TOLD_IN, Query::Feed, Call::Feed);
+    pub(super) fn query_lease_cursor(&mut self) {
+        self.auxiliary_query(LEASE_FEED_PARTITION, Query::Feed, Call::Feed);
     }
 
     /// Step 2: reads the lease.
-    pub(super) fn ask_for_news(&mut self, after: Option<LeasePlace>) {
-        self.errand_question(CATALOG, Query::Lease { hub: HUB }, Call::Lease(after));
+    pub(super) fn query_lease(&mut self, after: Option<LeaseCursor>) {
+        self.auxiliary_query(CATALOG, Query::Lease { hub: HUB }, Call::Lease(after));
     }
 
     /// Step 3: reads its receipts, if it has advanced.
-    pub(super) fn ask_for_receipts(&mut self, after: Option<LeasePlace>, leases: Vec<Lease>) {
-        if let Some(lease) = leases.into_iter().find(|lease| news_of_lease(lease, &[], after).is_some()) {
+    pub(super) fn query_receipts(&mut self, after: Option<LeaseCursor>, leases: Vec<Lease>) {
+        if let Some(lease) = leases.into_iter().find(|lease| lease_events_since(lease, &[], after).is_some())
+        {
             let call = Call::Changes(after, Box::new(lease));
-            self.errand_question(CATALOG, Query::LeaseChanges { hub: HUB }, call);
+            self.auxiliary_query(CATALOG, Query::LeaseChanges { hub: HUB }, call);
         }
     }
 
     /// Step 4: proposes the events, which the feed may already have.
-    pub(super) fn tell_news(&mut self, after: Option<LeasePlace>, lease: &Lease, changes: &[LeaseChange]) {
-        let Some((upto, events)) = news_of_lease(lease, changes, after) else { return };
+    pub(super) fn propose_lease_events(
+        &mut self,
+        after: Option<LeaseCursor>,
+        lease: &Lease,
+        changes: &[LeaseChange],
+    ) {
+        let Some((upto, events)) = lease_events_since(lease, changes, after) else { return };
         if !events.is_empty() {
             self.marks.reach("feed told of the lease");
         }
-        let tell = Command::TellOfLease(TellOfLease { after, upto, events });
-        self.errand_request(TOLD_IN, &Request::Partition(tell), None);
+        let command = Command::TellOfLease(TellOfLease { after, upto, events });
+        self.auxiliary_request(LEASE_FEED_PARTITION, &Request::Partition(command), None);
     }
 }

@@ -19,14 +19,14 @@ use std::collections::BTreeMap;
 use engine::catalog::{self, Lease};
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
-use engine::partition::feed::command::LeasePlace;
+use engine::partition::feed::command::LeaseCursor;
 use engine::partition::feed::{self, LifecycleEvent};
 use partition::messages::{Outcome, Query, QueryResult, Request, Settled};
 use platform::fault::SimEntropy;
 
 use crate::cluster::World;
 use crate::cluster::process::Setup;
-use crate::cluster::queue::{Asker, MS, Micros, SimEvent};
+use crate::cluster::queue::{MS, Micros, Requester, SimEvent};
 use crate::violation::Violation;
 
 /// Each workload runs on one seed in this many. Cluster seeds with remainder 1 have none, because
@@ -45,7 +45,7 @@ enum AuxiliaryOp {
     Singletons,
     Retention,
     Reports,
-    News,
+    LeaseEvents,
     Upgrade,
 }
 
@@ -55,7 +55,7 @@ impl AuxiliaryOp {
             _ if setup.backup.is_some() => &[],
             (1, 0) => &[Self::Upgrade],
             (3, 0) => &[Self::Singletons],
-            (3, _) => &[Self::Reports, Self::News],
+            (3, _) => &[Self::Reports, Self::LeaseEvents],
             (9, _) => &[Self::Retention],
             _ => &[],
         }
@@ -78,9 +78,9 @@ enum Call {
     /// Reads the feed's lease cursor.
     Feed,
     /// Reads the lease, given that cursor.
-    Lease(Option<LeasePlace>),
+    Lease(Option<LeaseCursor>),
     /// Reads the lease's receipts.
-    Changes(Option<LeasePlace>, Box<Lease>),
+    Changes(Option<LeaseCursor>, Box<Lease>),
 }
 
 /// The state of a run's auxiliary workloads.
@@ -120,10 +120,10 @@ impl AuxiliaryWorkloads {
         self.next
     }
 
-    fn asker(&mut self, call: Call) -> Asker {
+    fn requester(&mut self, call: Call) -> Requester {
         let number = self.number();
         self.calls.insert(number, call);
-        Asker::AuxiliaryOp(number)
+        Requester::AuxiliaryOp(number)
     }
 
     fn one_of<T: Copy>(&self, all: &[T]) -> Option<T> {
@@ -133,34 +133,34 @@ impl AuxiliaryWorkloads {
 
 impl World {
     /// Starts the seed's auxiliary workloads, if any.
-    pub(crate) fn begin_errands(&mut self) {
-        if !self.errands.drawn.is_empty() {
-            self.errands.until = self.now + LASTS;
-            self.queue.push(self.now + EVERY / 2, SimEvent::Errands);
+    pub(crate) fn start_auxiliary(&mut self) {
+        if !self.auxiliary.drawn.is_empty() {
+            self.auxiliary.until = self.now + LASTS;
+            self.queue.push(self.now + EVERY / 2, SimEvent::AuxiliaryRound);
         }
     }
 
     /// One round.
-    pub(crate) fn errands(&mut self) {
-        if self.now >= self.errands.until {
+    pub(crate) fn run_auxiliary_round(&mut self) {
+        if self.now >= self.auxiliary.until {
             return;
         }
-        for errand in self.errands.drawn {
-            match errand {
+        for operation in self.auxiliary.drawn {
+            match operation {
                 AuxiliaryOp::Singletons => self.contend(),
-                AuxiliaryOp::Retention => self.look_for_old(),
+                AuxiliaryOp::Retention => self.query_expired(),
                 AuxiliaryOp::Reports => self.report(),
-                AuxiliaryOp::News => self.look_for_news(),
+                AuxiliaryOp::LeaseEvents => self.query_lease_cursor(),
                 AuxiliaryOp::Upgrade => self.upgrade(),
             }
         }
-        self.queue.push(self.now + 1 + self.errands.random.below(EVERY), SimEvent::Errands);
+        self.queue.push(self.now + 1 + self.auxiliary.random.below(EVERY), SimEvent::AuxiliaryRound);
     }
 
     /// Runs until the last auxiliary request has arrived.
-    pub(crate) fn end_errands(&mut self) -> Result<(), Violation> {
-        let over = self.errands.until + LATE;
-        if !self.errands.drawn.is_empty() && self.now < over {
+    pub(crate) fn finish_auxiliary(&mut self) -> Result<(), Violation> {
+        let over = self.auxiliary.until + LATE;
+        if !self.auxiliary.drawn.is_empty() && self.now < over {
             self.run(over, |_| false)?;
         }
         Ok(())
@@ -168,32 +168,35 @@ impl World {
 
     /// Picks an arrival time and a current or stale leader. `late` requests per thousand are
     /// delayed.
-    fn errand_way(&self, partition: PartitionId, late: u64) -> Option<(Micros, usize)> {
-        let (_, to) = self.errands.one_of(&self.leaders(partition))?;
-        let random = &self.errands.random;
+    fn auxiliary_route(&self, partition: PartitionId, late: u64) -> Option<(Micros, usize)> {
+        let (_, to) = self.auxiliary.one_of(&self.leaders(partition))?;
+        let random = &self.auxiliary.random;
         Some((self.now + 50 + random.below(if random.chance(late) { LATE } else { MS }), to))
     }
 
-    fn errand_question(&mut self, partition: PartitionId, question: Query, call: Call) {
-        let Some((at, to)) = self.errand_way(partition, 50) else { return };
-        let (question, asker) = (Box::new(question), self.errands.asker(call));
+    fn auxiliary_query(&mut self, partition: PartitionId, query: Query, call: Call) {
+        let Some((at, to)) = self.auxiliary_route(partition, 50) else { return };
+        let (query, caller) = (Box::new(query), self.auxiliary.requester(call));
         let committed = self.checkers.committed.highest(partition);
-        self.queue.push(at, SimEvent::Question { to, partition, question, committed, asker });
+        self.queue.push(at, SimEvent::Query { to, partition, query, committed, requester: caller });
     }
 
     /// Sends a request, sometimes twice.
-    fn errand_request(&mut self, partition: PartitionId, request: &Request, call: Option<Call>) {
-        let asker = call.map_or(Asker::Onlooker, |call| self.errands.asker(call));
-        for _ in 0..=u8::from(self.errands.random.chance(400)) {
-            let Some((at, to)) = self.errand_way(partition, 250) else { return };
-            self.queue.push(at, SimEvent::Ask { to, partition, request: Box::new(request.clone()), asker });
+    fn auxiliary_request(&mut self, partition: PartitionId, request: &Request, call: Option<Call>) {
+        let caller = call.map_or(Requester::Probe, |call| self.auxiliary.requester(call));
+        for _ in 0..=u8::from(self.auxiliary.random.chance(400)) {
+            let Some((at, to)) = self.auxiliary_route(partition, 250) else { return };
+            self.queue.push(
+                at,
+                SimEvent::Ask { to, partition, request: Box::new(request.clone()), requester: caller },
+            );
         }
     }
 
     /// Handles a call's outcome.
-    pub(crate) fn errand_heard(&mut self, call: u64, settled: Settled) -> Result<(), Violation> {
-        let goes_on = self.now < self.errands.until;
-        let Some(call) = self.errands.calls.remove(&call).filter(|_| goes_on) else { return Ok(()) };
+    pub(crate) fn on_auxiliary_reply(&mut self, call: u64, settled: Settled) -> Result<(), Violation> {
+        let continues = self.now < self.auxiliary.until;
+        let Some(call) = self.auxiliary.calls.remove(&call).filter(|_| continues) else { return Ok(()) };
         match (call, settled) {
             (Call::Singleton, Settled::Answer(Ok(QueryResult::Singleton(Some(held))))) => {
                 return self.singleton_shown(held);
@@ -207,22 +210,20 @@ impl World {
                 });
             }
             (Call::Instance, Settled::Answer(Ok(QueryResult::Instance(Some(view))))) => {
-                return retention::look_at_end(&view);
+                return retention::check_end(&view);
             }
             (Call::Report(number), Settled::Reply(Ok(Outcome::Catalog(reply)))) => {
                 self.reported(number, *reply == catalog::Reply::Noted);
             }
             (Call::Reports(noted), Settled::Answer(Ok(QueryResult::Reports(shown)))) => {
-                return reports::look_at(&shown, noted);
+                return reports::check_read(&shown, noted);
             }
-            (Call::Feed, Settled::Answer(Ok(QueryResult::Feed(standing)))) => {
-                self.ask_for_news(standing.lease)
-            }
+            (Call::Feed, Settled::Answer(Ok(QueryResult::Feed(status)))) => self.query_lease(status.lease),
             (Call::Lease(after), Settled::Answer(Ok(QueryResult::Leases(leases)))) => {
-                self.ask_for_receipts(after, leases);
+                self.query_receipts(after, leases);
             }
             (Call::Changes(after, lease), Settled::Answer(Ok(QueryResult::LeaseChanges(changes)))) => {
-                self.tell_news(after, &lease, &changes);
+                self.propose_lease_events(after, &lease, &changes);
             }
             (_, Settled::Reply(_) | Settled::Answer(_)) => {}
         }
@@ -230,13 +231,13 @@ impl World {
     }
 
     /// Checks the workloads' events in the leaders' feeds.
-    pub(crate) fn look_at_errands(&self) -> Result<(), Violation> {
-        let look: fn(&[LifecycleEvent]) -> Result<(), Violation> = match self.errands.drawn {
-            drawn if drawn.contains(&AuxiliaryOp::Retention) => retention::look_at_feed,
-            drawn if drawn.contains(&AuxiliaryOp::News) => lease_events::look_at_feed,
+    pub(crate) fn check_auxiliary(&self) -> Result<(), Violation> {
+        let check: fn(&[LifecycleEvent]) -> Result<(), Violation> = match self.auxiliary.drawn {
+            drawn if drawn.contains(&AuxiliaryOp::Retention) => retention::check_feed,
+            drawn if drawn.contains(&AuxiliaryOp::LeaseEvents) => lease_events::check_feed,
             _ => return Ok(()),
         };
         let rows = (0..self.setup.partitions).filter_map(|number| self.rows_at_leader(PartitionId(number)));
-        rows.filter_map(|rows| feed::events(&rows, 0, usize::MAX).ok()).try_for_each(|events| look(&events))
+        rows.filter_map(|rows| feed::events(&rows, 0, usize::MAX).ok()).try_for_each(|events| check(&events))
     }
 }

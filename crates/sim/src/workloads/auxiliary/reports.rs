@@ -12,7 +12,7 @@ use crate::cluster::process::CATALOG;
 use crate::violation::{Violation, require};
 
 /// Checks a read issued after report `noted` was accepted.
-pub(super) fn look_at(shown: &[Report], noted: u64) -> Result<(), Violation> {
+pub(super) fn check_read(shown: &[Report], noted: u64) -> Result<(), Violation> {
     let number = shown.first().map_or(0, |report| report.sequence);
     require(number >= noted, "ReportsNeverGoBack", || format!("report {number} is shown after {noted}"))
 }
@@ -20,21 +20,21 @@ pub(super) fn look_at(shown: &[Report], noted: u64) -> Result<(), Violation> {
 impl World {
     /// Submits a report and reads the reports back.
     pub(super) fn report(&mut self) {
-        self.errand_question(CATALOG, Query::Reports, Call::Reports(self.errands.noted));
+        self.auxiliary_query(CATALOG, Query::Reports, Call::Reports(self.auxiliary.noted));
         let (source, property) = ("watcher".to_owned(), "links".to_owned());
         let about = About { subject: Kind::Cluster.into(), source, property };
-        let sequence = self.errands.number();
+        let sequence = self.auxiliary.number();
         let report = Report { about, sequence, ttl_seconds: TTL_MAX.as_secs(), ..Report::default() };
         let request = Request::Catalog(catalog::Command::ReportHealth(report));
-        self.errand_request(CATALOG, &request, Some(Call::Report(sequence)));
+        self.auxiliary_request(CATALOG, &request, Some(Call::Report(sequence)));
     }
 
     /// Handles the catalog's acceptance or rejection of a report.
     pub(super) fn reported(&mut self, number: u64, is_taken: bool) {
-        if number < self.errands.noted {
+        if number < self.auxiliary.noted {
             self.marks.reach("report of health overtaken");
         } else if is_taken {
-            self.errands.noted = number;
+            self.auxiliary.noted = number;
         }
     }
 }

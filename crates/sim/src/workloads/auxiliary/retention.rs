@@ -18,7 +18,7 @@ use partition::messages::{Query, Request};
 
 use super::Call;
 use crate::cluster::World;
-use crate::cluster::queue::Asker;
+use crate::cluster::queue::Requester;
 use crate::program;
 use crate::violation::{Violation, require};
 
@@ -35,7 +35,7 @@ fn program_of(instance: &str) -> Option<&'static str> {
 }
 
 /// Checks OnlyTheOldGo.
-pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
+pub(super) fn check_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
     for (id, _) in OLD {
         let own: Vec<_> = events.iter().filter(|event| event.instance == *id).collect();
         for (place, pair) in own.windows(2).enumerate() {
@@ -53,7 +53,7 @@ pub(super) fn look_at_feed(events: &[LifecycleEvent]) -> Result<(), Violation> {
 }
 
 /// Checks that neither a purge nor an earlier instance with the same id affected the result.
-pub(super) fn look_at_end(view: &InstanceView) -> Result<(), Violation> {
+pub(super) fn check_end(view: &InstanceView) -> Result<(), Violation> {
     let id = view.instance.as_str();
     let expected = program::expected(program_of(id).unwrap_or_default(), &BTreeMap::new());
     let is_right = match view.status {
@@ -67,15 +67,15 @@ pub(super) fn look_at_end(view: &InstanceView) -> Result<(), Violation> {
 
 impl World {
     /// Starts, reads or blindly purges an id, and queries a partition for expired instances.
-    pub(super) fn look_for_old(&mut self) {
-        let Some((id, program)) = self.errands.one_of(OLD) else { return };
+    pub(super) fn query_expired(&mut self) {
+        let Some((id, program)) = self.auxiliary.one_of(OLD) else { return };
         let Ok(instance) = InstanceId::parse(id) else { return };
         let partition = instance.partition(self.setup.partitions);
-        match self.errands.random.below(5) {
+        match self.auxiliary.random.below(5) {
             0 => self.purge_by_age(&instance, KEEP),
             1 => {
-                let question = Query::Instance { instance, with_values: true };
-                self.errand_question(partition, question, Call::Instance);
+                let query = Query::Instance { instance, with_values: true };
+                self.auxiliary_query(partition, query, Call::Instance);
             }
             _ => self.begin_old(partition, |execution| {
                 Command::StartOrchestration(StartOrchestration {
@@ -87,26 +87,26 @@ impl World {
                 })
             }),
         }
-        let Some((_, node)) = self.errands.one_of(&self.leaders(partition)) else { return };
-        if !self.healed && self.errands.random.chance(40) {
-            self.jump(node, self.errands.random.chance(700), 1_500);
+        let Some((_, node)) = self.auxiliary.one_of(&self.leaders(partition)) else { return };
+        if !self.healed && self.auxiliary.random.chance(40) {
+            self.jump(node, self.auxiliary.random.chance(700), 1_500);
         }
         let now = self.nodes.get(node).map_or(Timestamp::ZERO, |machine| machine.time_of_day());
-        let due = if self.errands.random.chance(400) { Timestamp::MAX } else { now.minus(KEEP) };
-        let question = Query::Finished { span: Timestamp::ZERO..due, after: None, limit: 100 };
-        self.errand_question(partition, question, Call::Ended);
+        let due = if self.auxiliary.random.chance(400) { Timestamp::MAX } else { now.minus(KEEP) };
+        let query = Query::Finished { span: Timestamp::ZERO..due, after: None, limit: 100 };
+        self.auxiliary_query(partition, query, Call::Ended);
     }
 
     /// Purges expired instances, racing with requests to run them again.
     pub(super) fn purge_old(&mut self, ended: &[Finished]) {
         let (old, others): (Vec<_>, Vec<_>) =
             ended.iter().map(|it| &it.instance).partition(|id| program_of(id.as_str()).is_some());
-        if let Some(other) = self.errands.one_of(&others).filter(|_| self.errands.random.chance(300)) {
+        if let Some(other) = self.auxiliary.one_of(&others).filter(|_| self.auxiliary.random.chance(300)) {
             self.purge_by_age(other, KEEP_OTHERS);
         }
         for id in old {
             self.purge_by_age(id, KEEP);
-            if !self.errands.random.chance(200) {
+            if !self.auxiliary.random.chance(200) {
                 continue;
             }
             self.marks.reach("purge by age races with a new beginning");
@@ -121,7 +121,7 @@ impl World {
     fn purge_by_age(&mut self, id: &InstanceId, age: Duration) {
         let only = Some(PurgeFilter { ended_for_seconds: age.as_secs(), ..PurgeFilter::default() });
         let purge = Command::Purge(Purge { instance: id.to_string(), only, ..Purge::default() });
-        self.errand_request(
+        self.auxiliary_request(
             id.partition(self.setup.partitions),
             &Request::Partition(purge),
             Some(Call::Purge),
@@ -130,8 +130,8 @@ impl World {
 
     /// Sends a start once, with a unique execution id. A duplicate that arrived after a purge would run again.
     fn begin_old(&mut self, partition: PartitionId, command: impl FnOnce(String) -> Command) {
-        let Some((at, to)) = self.errand_way(partition, 100) else { return };
-        let execution = format!("{:032x}", self.errands.number());
-        self.bring(at, (to, partition), command(execution), Asker::Onlooker);
+        let Some((at, to)) = self.auxiliary_route(partition, 100) else { return };
+        let execution = format!("{:032x}", self.auxiliary.number());
+        self.upload_and_send(at, (to, partition), command(execution), Requester::Probe);
     }
 }

@@ -41,8 +41,8 @@ impl Holders {
             *known = held;
         }
         self.seen.values().zip(self.seen.values().skip(1)).try_for_each(|(before, next)| {
-            let has_let_go = (0..self.gone).any(|number| program(number) == before.holder);
-            let free = Timestamp::from(if has_let_go { before.since } else { before.until });
+            let has_released = (0..self.gone).any(|number| program(number) == before.holder);
+            let free = Timestamp::from(if has_released { before.since } else { before.until });
             require(free <= next.since.into(), "SingletonsHaveOneHolder", || {
                 format!("{next:?} follows {before:?}")
             })
@@ -57,17 +57,17 @@ fn program(number: u64) -> String {
 impl World {
     /// A program acquires the singleton for a second, or the oldest ends; then the holder is read.
     pub(super) fn contend(&mut self) {
-        let (random, gone) = (&self.errands.random, &mut self.errands.holders.gone);
+        let (random, gone) = (&self.auxiliary.random, &mut self.auxiliary.holders.gone);
         let ends = random.chance(150);
         let holder = program(*gone + if ends { 0 } else { random.below(CONTENDERS) });
         *gone += u64::from(ends);
         let hold = HoldSingleton { name: NAME.to_owned(), request: None, holder, seconds: u32::from(!ends) };
-        self.errand_request(HELD_IN, &Request::Partition(Command::HoldSingleton(hold)), None);
-        self.errand_question(HELD_IN, Query::Singleton { name: NAME.to_owned() }, Call::Singleton);
+        self.auxiliary_request(HELD_IN, &Request::Partition(Command::HoldSingleton(hold)), None);
+        self.auxiliary_query(HELD_IN, Query::Singleton { name: NAME.to_owned() }, Call::Singleton);
     }
 
     pub(super) fn singleton_shown(&mut self, held: Singleton) -> Result<(), Violation> {
-        let holders = &mut self.errands.holders;
+        let holders = &mut self.auxiliary.holders;
         if holders.seen.last_key_value().is_some_and(|(last, _)| *last < held.number) {
             self.marks.reach("singleton held by the next");
         }

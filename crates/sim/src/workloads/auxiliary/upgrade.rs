@@ -45,31 +45,33 @@ impl Setup {
 impl World {
     /// Advances the upgrade while a client purges by filter.
     pub(super) fn upgrade(&mut self) {
-        let errands = &mut self.errands;
-        if errands.edition < EDITION && errands.random.chance(80) {
+        let auxiliary = &mut self.auxiliary;
+        if auxiliary.edition < EDITION && auxiliary.random.chance(80) {
             self.marks.reach("edition raised");
-            errands.edition += 1;
+            auxiliary.edition += 1;
         }
         let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
-        processes.filter(|_| errands.random.chance(300)).for_each(|it| it.edition.hear(errands.edition));
-        if errands.random.chance(200) {
+        processes
+            .filter(|_| auxiliary.random.chance(300))
+            .for_each(|it| it.edition.raise_to(auxiliary.edition));
+        if auxiliary.random.chance(200) {
             let only = Some(PurgeFilter::default());
             let purge = Purge { instance: "nobody".to_owned(), only, ..Purge::default() };
-            self.errand_request(PartitionId(0), &Request::Partition(Command::Purge(purge)), None);
+            self.auxiliary_request(PartitionId(0), &Request::Partition(Command::Purge(purge)), None);
         }
     }
 
     /// Checks EntriesAreKnown on a replica's log outputs, and marks joined turns.
-    pub(crate) fn look_at_editions(&mut self, outputs: &[LogOutput]) -> Result<(), Violation> {
-        let edition = self.errands.edition;
+    pub(crate) fn check_editions(&mut self, outputs: &[LogOutput]) -> Result<(), Violation> {
+        let cluster_version = self.auxiliary.edition;
         for record in outputs.iter().flat_map(|output| &output.records) {
             let Record::Entries { entries, .. } = record else { continue };
             for command in entries.iter().filter_map(|it| Entry::decode(proposed(it)?).ok()?.command) {
                 if matches!(command, Command::CompleteTurns(_)) {
                     self.marks.reach("turns shared an entry");
                 }
-                require(command.policy().since <= edition, "EntriesAreKnown", || {
-                    format!("some node is of edition {edition}, and {command:?} is written")
+                require(command.policy().since <= cluster_version, "EntriesAreKnown", || {
+                    format!("some node is of edition {cluster_version}, and {command:?} is written")
                 })?;
             }
         }

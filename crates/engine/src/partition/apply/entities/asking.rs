@@ -16,7 +16,7 @@ use crate::mutants;
 use crate::partition::apply::entities::locking;
 use crate::partition::apply::event;
 use crate::partition::command::{
-    EntityOperation, EntityReplied, LockEntities, LockWay, LocksGranted, MessageBody, Section,
+    EntityOperation, EntityReplied, LockEntities, LockRoute, LocksGranted, MessageBody, Section,
 };
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
@@ -29,7 +29,7 @@ const INVALID_SECTION: &str = "InvalidCriticalSection";
 
 /// Why a turn's entity actions are invalid, if they are.
 pub(in crate::partition::apply) fn refusal(
-    edition: u32,
+    cluster_version: u32,
     instance: &Instance,
     actions: &[Action],
 ) -> Option<FailureDetails> {
@@ -42,13 +42,13 @@ pub(in crate::partition::apply) fn refusal(
         match &message.kind {
             None => return Some(refused(INVALID_ENTITY, "an entity message of no kind".to_owned())),
             Some(EntityMessage::EntityOperationSignaled(signal)) => {
-                if let Err(failure) = target(edition, signal.target_instance_id.as_ref()) {
+                if let Err(failure) = target(cluster_version, signal.target_instance_id.as_ref()) {
                     return Some(failure);
                 }
             }
             Some(EntityMessage::EntityOperationCalled(_)) => {}
             Some(EntityMessage::EntityUnlockSent(unlock)) => {
-                let unlocked = canonical(edition, unlock.target_instance_id.as_ref());
+                let unlocked = canonical(cluster_version, unlock.target_instance_id.as_ref());
                 if let Some((id, left)) = &mut open
                     && *id == unlock.critical_section_id
                 {
@@ -65,7 +65,7 @@ pub(in crate::partition::apply) fn refusal(
                     );
                     return Some(refused(INVALID_SECTION, message));
                 }
-                match lock_set(edition, request) {
+                match lock_set(cluster_version, request) {
                     Ok(entities) => open = Some((request.critical_section_id.clone(), entities)),
                     Err(failure) => return Some(failure),
                 }
@@ -79,21 +79,22 @@ fn refused(kind: &str, message: String) -> FailureDetails {
     FailureDetails::new(kind, message)
 }
 
-fn target(edition: u32, text: Option<&String>) -> Result<EntityId, FailureDetails> {
+fn target(cluster_version: u32, text: Option<&String>) -> Result<EntityId, FailureDetails> {
     let text = text.map_or("", String::as_str);
-    EntityId::parse_in(edition, text).map_err(|problem| {
+    EntityId::parse_in(cluster_version, text).map_err(|problem| {
         let message = format!("the entity {} cannot be asked: {problem}", text.escape_debug());
         refused(INVALID_ENTITY, message)
     })
 }
 
-fn canonical(edition: u32, text: Option<&String>) -> String {
-    target(edition, text).map_or_else(|_| String::new(), |id| id.as_str().to_owned())
+fn canonical(cluster_version: u32, text: Option<&String>) -> String {
+    target(cluster_version, text).map_or_else(|_| String::new(), |id| id.as_str().to_owned())
 }
 
 /// The entities to lock, deduplicated and in the global lock order.
-fn lock_set(edition: u32, request: &EntityLockRequested) -> Result<BTreeSet<String>, FailureDetails> {
-    let parsed = request.lock_set.iter().map(|id| target(edition, Some(id)).map(|id| id.as_str().to_owned()));
+fn lock_set(cluster_version: u32, request: &EntityLockRequested) -> Result<BTreeSet<String>, FailureDetails> {
+    let parsed =
+        request.lock_set.iter().map(|id| target(cluster_version, Some(id)).map(|id| id.as_str().to_owned()));
     let entities: BTreeSet<String> = parsed.collect::<Result<_, _>>()?;
     if entities.len() > limits::LOCK_SET_MAX {
         let message = format!(
@@ -111,7 +112,7 @@ fn lock_set(edition: u32, request: &EntityLockRequested) -> Result<BTreeSet<Stri
 pub(in crate::partition::apply) fn perform(
     state: &mut State,
     instance: &mut Instance,
-    (listener, way): (Listener, LockWay),
+    (listener, way): (Listener, LockRoute),
     message: &EntityMessage,
 ) -> Loaded<EventKind> {
     match message {
@@ -216,7 +217,7 @@ fn open_section(
     state: &mut State,
     instance: &mut Instance,
     request: &EntityLockRequested,
-    way: LockWay,
+    way: LockRoute,
 ) -> Loaded<()> {
     let Ok(entities) = lock_set(state.edition, request) else { return Ok(()) };
     let entities: Vec<String> = entities.into_iter().collect();

@@ -26,7 +26,7 @@ use crate::partition::command::{
 use crate::partition::effect::Effect;
 use crate::partition::state::State;
 use crate::partition::state::entities::mailbox::{Caller, MailKind, caller_of};
-use crate::partition::state::instances::Birth;
+use crate::partition::state::instances::NewInstance;
 use crate::rows::Loaded;
 use crate::time::Timestamp;
 
@@ -37,7 +37,7 @@ const STUCK: &str = "EntityStuck";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Arrival {
     Waits,
-    NoRoom,
+    Full,
 }
 
 /// Receives an operation from an orchestration or entity. On a full mailbox a call fails, but a
@@ -51,7 +51,7 @@ pub(super) fn receive(state: &mut State, operation: &EntityOperation) -> Loaded<
     }
     match arrive(state, operation, limits::MAILBOX_LENGTH_MAX)? {
         Arrival::Waits => Ok(()),
-        Arrival::NoRoom => {
+        Arrival::Full => {
             let message = format!(
                 "{} has {} operations waiting already; nothing was changed",
                 operation.entity,
@@ -71,7 +71,7 @@ fn arrive(state: &mut State, operation: &EntityOperation, length_max: u32) -> Lo
     }
     let mut entity = state.entity_or_new(&id)?;
     if entity.backlog() >= length_max {
-        return Ok(Arrival::NoRoom);
+        return Ok(Arrival::Full);
     }
     let event = HistoryEvent { timestamp: Some(state.at.into()), ..HistoryEvent::clone(&operation.event) };
     let mail = MailKind::Operation(Bytes::from(event.encode_to_vec()));
@@ -130,7 +130,7 @@ pub(super) fn start_detached(state: &mut State, message: &StartDetached) -> Load
         }
         start_orchestration::replace(state, existing)?;
     }
-    let birth = Birth {
+    let birth = NewInstance {
         name: message.name.as_str().into(),
         version: message.version.as_deref().map(Into::into),
         execution: message.execution.as_str().into(),

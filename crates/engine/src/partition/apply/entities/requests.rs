@@ -11,7 +11,7 @@ pub(in crate::partition::apply) fn signal(state: &mut State, command: &SignalEnt
     let operation = EntityOperation { entity: command.entity.clone(), event: command.event.clone() };
     Ok(match arrive(state, &operation, limits::MAILBOX_LENGTH_MAX)? {
         Arrival::Waits => Reply::Done,
-        Arrival::NoRoom => Reply::Refused(Refusal::MailboxFull),
+        Arrival::Full => Reply::Refused(Refusal::MailboxFull),
     })
 }
 
@@ -82,11 +82,11 @@ mod tests {
     fn ask<T>(rows: &mut WorkingSet, act: impl Fn(&mut State) -> Result<T, Needs>) -> (T, Vec<MessageBody>) {
         loop {
             let id = LogId { term: 1, index: 1 };
-            let asked = State::begin(rows, id, Timestamp::ZERO).and_then(|mut state| {
+            let result = State::begin(rows, id, Timestamp::ZERO).and_then(|mut state| {
                 let answer = act(&mut state)?;
                 Ok((answer, state.sent_messages()))
             });
-            match asked {
+            match result {
                 Ok(answer) => return answer,
                 Err(needs) => needs.keys.into_iter().for_each(|key| rows.load(key, None).expect("absent")),
             }

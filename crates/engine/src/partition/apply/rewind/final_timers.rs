@@ -37,7 +37,7 @@ impl FinalTimers {
         for (at, (_, event)) in history.iter().enumerate() {
             if let Role::Succeeds(Name::Timer(id)) = role(event) {
                 fired.insert(id, at);
-            } else if let Role::Asks(Name::Child(id)) = role(event) {
+            } else if let Role::Request(Name::Child(id)) = role(event) {
                 last_child = last_child.max(Some(id));
             }
         }
@@ -90,8 +90,8 @@ fn pair_in_turn(history: &History, reading: &Reading, turn: Range<usize>) -> Vec
             Role::Fails(Name::Activity(_) | Name::Child(_), _) if !reading.retries.retried.contains(&at) => {
                 failures.push(at);
             }
-            Role::Asks(_) if is_due_at(event, now.into()) => timers.push((at, event.event_id)),
-            Role::Asks(_) | Role::Says => has_other_actions = true,
+            Role::Request(_) if is_due_at(event, now.into()) => timers.push((at, event.event_id)),
+            Role::Request(_) | Role::OneWay => has_other_actions = true,
             Role::Fails(..) | Role::TurnBegins | Role::Succeeds(_) | Role::Ends(_) | Role::Other => {}
         }
     }
@@ -109,7 +109,7 @@ fn is_due_at(event: &HistoryEvent, now: Timestamp) -> bool {
 
 /// The action id that an event confirms or answers. Children precede all final timers.
 fn action_id(event: &mut HistoryEvent) -> Option<&mut i32> {
-    let is_action = matches!(role(event), Role::Asks(_) | Role::Says);
+    let is_action = matches!(role(event), Role::Request(_) | Role::OneWay);
     match &mut event.kind {
         Some(EventKind::TaskCompleted(done)) => Some(&mut done.task_scheduled_id),
         Some(EventKind::TaskFailed(done)) => Some(&mut done.task_scheduled_id),

@@ -80,7 +80,7 @@ fn rewind(
     }
     state.push_inbox(&mut instance, Addressee::Nobody, &rewound)?;
     unread.iter().try_for_each(|raised| state.push_inbox(&mut instance, Addressee::Instance, raised))?;
-    state.tell(Lifecycle::Rewound, &instance, reason.unwrap_or(""))?;
+    state.append_feed_event(Lifecycle::Rewound, &instance, reason.unwrap_or(""))?;
     state.store(&mut instance)?;
     state.changed(&instance);
     state.offer_turn(&instance);
@@ -105,7 +105,7 @@ fn begin_again(state: &mut State, instance: &mut Instance) -> Loaded<()> {
     let task = state.next_task();
     let execution = task.execution(&instance.row.execution);
     state.begin_execution(instance, execution);
-    state.begin_life(instance);
+    state.begin_incarnation(instance);
     instance.become_rewound();
     state.set_value(instance, Value::Input, input)?;
     state.set_value(instance, Value::CustomStatus, custom_status)
@@ -187,7 +187,7 @@ pub(super) fn receive(state: &mut State, message: &RewindChild) -> Loaded<()> {
                 Err(_) => {
                     let failure = state.failure(&child)?;
                     state.store(&mut child)?;
-                    lifecycle::tell_parent(state, &child, Ending::Failed, None, failure)
+                    lifecycle::notify_parent(state, &child, Ending::Failed, None, failure)
                 }
             }
         }

@@ -12,7 +12,7 @@ use super::unfail::{History, Name, Reading, Role, Step, StepStatus, role};
 use crate::event::EventKind;
 
 /// Groups the attempts of one step: the action id if the SDK preserves it, the name and the input.
-type Alike<'a> = (Option<Name<'a>>, &'a str, Option<&'a str>);
+type AttemptKey<'a> = (Option<Name<'a>>, &'a str, Option<&'a str>);
 
 /// Failures, by their position in the history.
 #[derive(Debug, Default)]
@@ -83,11 +83,11 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
     for (at, (_, event)) in history.iter().enumerate().filter(|(at, _)| !reading.final_timers.contains(*at)) {
         let Some(turn) = turns.get_mut(&reading.turn_of(at)) else { continue };
         match (role(event), again.get(&at)) {
-            (Role::Asks(Name::Timer(_)), _) => turn.timers += 1,
+            (Role::Request(Name::Timer(_)), _) => turn.timers += 1,
             (Role::Succeeds(Name::Timer(_)), _) => turn.fired += 1,
             (_, Some(failed_in)) if *failed_in == reading.turn_of(at) => turn.at_once += 1,
             (_, Some(_)) => turn.waited += 1,
-            (Role::Asks(_) | Role::Says, None) => turn.is_unclear = true,
+            (Role::Request(_) | Role::OneWay, None) => turn.is_unclear = true,
             (Role::TurnBegins | Role::Succeeds(_) | Role::Fails(..) | Role::Ends(_) | Role::Other, None) => {}
         }
     }
@@ -96,7 +96,7 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
 }
 
 /// Groups activities and children with identical requests, in order.
-fn attempts<'a>(history: &'a History, reading: &'a Reading) -> BTreeMap<Alike<'a>, Vec<&'a Step>> {
+fn attempts<'a>(history: &'a History, reading: &'a Reading) -> BTreeMap<AttemptKey<'a>, Vec<&'a Step>> {
     let alike = |step: &'a Step| {
         let (_, event) = history.get(step.asked)?;
         let (number, name, input) = if let Some(EventKind::TaskScheduled(it)) = &event.kind {
@@ -110,7 +110,7 @@ fn attempts<'a>(history: &'a History, reading: &'a Reading) -> BTreeMap<Alike<'a
     };
     let all: Vec<_> = reading.steps.iter().filter_map(alike).collect();
     let keeps_numbers = all.iter().map(|(_, number, ..)| number).collect::<BTreeSet<_>>().len() < all.len();
-    let mut attempts: BTreeMap<Alike, Vec<&Step>> = BTreeMap::new();
+    let mut attempts: BTreeMap<AttemptKey, Vec<&Step>> = BTreeMap::new();
     for (step, number, name, input) in all {
         attempts.entry((keeps_numbers.then_some(number), name, input)).or_default().push(step);
     }

@@ -60,11 +60,11 @@ pub(in super::super) enum Name<'a> {
 #[derive(Debug)]
 pub(in super::super) enum Role<'a> {
     TurnBegins,
-    Asks(Name<'a>),
+    Request(Name<'a>),
     Succeeds(Name<'a>),
     Fails(Name<'a>, Option<&'a FailureDetails>),
     /// An action that has no result.
-    Says,
+    OneWay,
     Ends(Option<&'a FailureDetails>),
     /// An external or display-only event.
     Other,
@@ -74,21 +74,21 @@ pub(in super::super) fn role(event: &HistoryEvent) -> Role<'_> {
     let Some(kind) = &event.kind else { return Role::Other };
     match kind {
         EventKind::OrchestratorStarted(_) => Role::TurnBegins,
-        EventKind::TaskScheduled(_) => Role::Asks(Name::Activity(event.event_id)),
+        EventKind::TaskScheduled(_) => Role::Request(Name::Activity(event.event_id)),
         EventKind::TaskCompleted(done) => Role::Succeeds(Name::Activity(done.task_scheduled_id)),
         EventKind::TaskFailed(done) => {
             Role::Fails(Name::Activity(done.task_scheduled_id), done.failure_details.as_ref())
         }
-        EventKind::TimerCreated(_) => Role::Asks(Name::Timer(event.event_id)),
+        EventKind::TimerCreated(_) => Role::Request(Name::Timer(event.event_id)),
         EventKind::TimerFired(done) => Role::Succeeds(Name::Timer(done.timer_id)),
-        EventKind::SubOrchestrationInstanceCreated(_) => Role::Asks(Name::Child(event.event_id)),
+        EventKind::SubOrchestrationInstanceCreated(_) => Role::Request(Name::Child(event.event_id)),
         EventKind::SubOrchestrationInstanceCompleted(done) => {
             Role::Succeeds(Name::Child(done.task_scheduled_id))
         }
         EventKind::SubOrchestrationInstanceFailed(done) => {
             Role::Fails(Name::Child(done.task_scheduled_id), done.failure_details.as_ref())
         }
-        EventKind::EntityOperationCalled(call) => Role::Asks(Name::Call(&call.request_id)),
+        EventKind::EntityOperationCalled(call) => Role::Request(Name::Call(&call.request_id)),
         EventKind::EntityOperationCompleted(done) => Role::Succeeds(Name::Call(&done.request_id)),
         EventKind::EntityOperationFailed(done) => {
             Role::Fails(Name::Call(&done.request_id), done.failure_details.as_ref())
@@ -96,7 +96,7 @@ pub(in super::super) fn role(event: &HistoryEvent) -> Role<'_> {
         EventKind::EventSent(_)
         | EventKind::EntityOperationSignaled(_)
         | EventKind::EntityLockRequested(_)
-        | EventKind::EntityUnlockSent(_) => Role::Says,
+        | EventKind::EntityUnlockSent(_) => Role::OneWay,
         EventKind::ExecutionCompleted(ended) => Role::Ends(ended.failure_details.as_ref()),
         EventKind::ExecutionStarted(_)
         | EventKind::ExecutionTerminated(_)
@@ -187,7 +187,7 @@ fn read(history: &History, children: &[ChildRow], final_timers: FinalTimers) -> 
         let turn = reading.turn_of(reading.final_timers.seen_at(at));
         match role(event) {
             _ if reading.final_timers.contains(at) => {}
-            Role::Asks(name) => {
+            Role::Request(name) => {
                 let child = child_of(event, children, &mut next_child);
                 open.entry(name).or_default().push_back(reading.steps.len());
                 reading.steps.push(Step { asked: at, child, standing: StepStatus::Open });
@@ -201,7 +201,7 @@ fn read(history: &History, children: &[ChildRow], final_timers: FinalTimers) -> 
                 let step = open.get_mut(&name).and_then(VecDeque::pop_front);
                 close(&mut reading, step, StepStatus::Failed { at, turn });
             }
-            Role::Says => {
+            Role::OneWay => {
                 reading.asking.insert(turn);
             }
             Role::TurnBegins | Role::Ends(_) | Role::Other => {}
@@ -210,17 +210,17 @@ fn read(history: &History, children: &[ChildRow], final_timers: FinalTimers) -> 
     reading
 }
 
-fn close(reading: &mut Reading, step: Option<usize>, standing: StepStatus) {
+fn close(reading: &mut Reading, step: Option<usize>, status: StepStatus) {
     if let Some(step) = step.and_then(|step| reading.steps.get_mut(step)) {
-        step.standing = standing;
+        step.standing = status;
     }
 }
 
 /// Children are listed in scheduling order, omitting those that were never created.
 fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Option<usize> {
     let Some(EventKind::SubOrchestrationInstanceCreated(created)) = &event.kind else { return None };
-    let is_meant = |row: &ChildRow| row.child == created.instance_id && row.parent.task == event.event_id;
-    let found = *next + children.get(*next..)?.iter().position(is_meant)?;
+    let is_match = |row: &ChildRow| row.child == created.instance_id && row.parent.task == event.event_id;
+    let found = *next + children.get(*next..)?.iter().position(is_match)?;
     *next = found + 1;
     Some(found)
 }
@@ -240,8 +240,9 @@ pub(super) fn unfail(
     let asked_last = reading.asking.range(..last).next_back().copied().unwrap_or(0);
     let go_from = passed.go_from(&history, &reading, asked_last);
     for step in &reading.steps {
-        let asked = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
-        if matches!((step.standing, asked), (StepStatus::Open, Some(EventKind::EntityOperationCalled(_)))) {
+        let scheduled = history.get(step.asked).and_then(|(_, event)| event.kind.as_ref());
+        if matches!((step.standing, scheduled), (StepStatus::Open, Some(EventKind::EntityOperationCalled(_))))
+        {
             // The entity still executes the call, and would execute it twice.
             return Err(Refusal::UsedEntities);
         }
@@ -249,11 +250,12 @@ pub(super) fn unfail(
             StepStatus::Open => !mutants::active(mutants::REWIND_KEEPS_OPEN_TASKS),
             StepStatus::Succeeded => false,
             StepStatus::Failed { at, turn } => {
-                let goes = !reading.is_passed(turn, asked_last) || go_from.is_some_and(|from| at >= from);
-                goes && reading.is_unanswered(at, turn) && gone.insert(at)
+                let is_removed =
+                    !reading.is_passed(turn, asked_last) || go_from.is_some_and(|from| at >= from);
+                is_removed && reading.is_unanswered(at, turn) && gone.insert(at)
             }
         };
-        match (step.child, asked) {
+        match (step.child, scheduled) {
             _ if !again => {}
             (Some(child), Some(EventKind::SubOrchestrationInstanceCreated(created)))
                 if step.asked < last_at =>
@@ -266,7 +268,7 @@ pub(super) fn unfail(
         }
     }
     for (at, (_, event)) in history.iter().enumerate() {
-        let of_the_end = at > last_at && matches!(role(event), Role::Asks(_) | Role::Says);
+        let of_the_end = at > last_at && matches!(role(event), Role::Request(_) | Role::OneWay);
         // The orchestration failed before it reached the termination, but a replay would reach it.
         let is_outrun =
             passed != Passed::IfSuspected && matches!(event.kind, Some(EventKind::ExecutionTerminated(_)));
@@ -292,16 +294,16 @@ impl Passed {
         let own = history.last().and_then(|(_, event)| failure(event));
         let quoted = |met: BTreeMap<String, usize>| {
             // An empty quote would match every message.
-            let quotes = met.iter().map(|(quote, asked)| (quote.as_str(), *asked));
+            let quotes = met.iter().map(|(quote, position)| (quote.as_str(), *position));
             let quotes = quotes.filter(|(quote, _)| !quote.is_empty() || self == Self::IfSuspected);
             let causes = std::iter::successors(own, |failure| failure.inner_failure.as_deref());
             first_quoted(causes.map(|cause| cause.error_message.as_str()), quotes.collect())
         };
-        let met = |is_meant: &dyn Fn(usize) -> bool| unanswered(history, reading, is_meant);
+        let met = |is_match: &dyn Fn(usize) -> bool| unanswered(history, reading, is_match);
         match self {
             Self::All => Some(0),
             Self::IfSuspected => (quoted(met(&|turn| turn < last)).is_some()
-                || was_rewound_in_vain(history, reading))
+                || failed_right_after_rewind(history, reading))
             .then_some(0),
             Self::IfTheCause if quoted(met(&|turn| !reading.is_passed(turn, asked_last))).is_some() => None,
             // A failure from before the cause was scheduled may have been caught at an earlier join.
@@ -315,17 +317,17 @@ impl Passed {
 fn unanswered(
     history: &History,
     reading: &Reading,
-    is_meant: &dyn Fn(usize) -> bool,
+    is_match: &dyn Fn(usize) -> bool,
 ) -> BTreeMap<String, usize> {
     let mut latest: BTreeMap<String, usize> = BTreeMap::new();
     for step in &reading.steps {
         if let StepStatus::Failed { at, turn } = step.standing
-            && is_meant(turn)
+            && is_match(turn)
             && reading.is_unanswered(at, turn)
             && let Some(met) = history.get(at).and_then(|(_, event)| failure(event))
         {
-            let asked = latest.entry(met.error_message.chars().take(QUOTED_CHARS).collect()).or_default();
-            *asked = (*asked).max(*reading.retries.first_asked.get(&at).unwrap_or(&step.asked));
+            let position = latest.entry(met.error_message.chars().take(QUOTED_CHARS).collect()).or_default();
+            *position = (*position).max(*reading.retries.first_asked.get(&at).unwrap_or(&step.asked));
         }
     }
     latest
@@ -359,7 +361,7 @@ fn first_quoted<'a>(texts: impl Iterator<Item = &'a str>, mut placed: Vec<(&str,
 }
 
 /// Whether the instance failed in its first turn after a rewind.
-fn was_rewound_in_vain(history: &History, reading: &Reading) -> bool {
+fn failed_right_after_rewind(history: &History, reading: &Reading) -> bool {
     let before = reading.turns.last().and_then(|last| history.get(last.checked_sub(1)?));
     before.is_some_and(|(_, event)| matches!(event.kind, Some(EventKind::ExecutionRewound(_))))
 }
@@ -367,7 +369,7 @@ fn was_rewound_in_vain(history: &History, reading: &Reading) -> bool {
 fn failure(event: &HistoryEvent) -> Option<&FailureDetails> {
     match role(event) {
         Role::Fails(_, failure) | Role::Ends(failure) => failure,
-        Role::TurnBegins | Role::Asks(_) | Role::Succeeds(_) | Role::Says | Role::Other => None,
+        Role::TurnBegins | Role::Request(_) | Role::Succeeds(_) | Role::OneWay | Role::Other => None,
     }
 }
 
@@ -376,8 +378,8 @@ fn holds_locks<'a>(events: impl Iterator<Item = &'a HistoryEvent>) -> bool {
     let mut held = BTreeSet::new();
     for event in events {
         match &event.kind {
-            Some(EventKind::EntityLockRequested(asked)) => {
-                held.insert(&asked.critical_section_id);
+            Some(EventKind::EntityLockRequested(requested)) => {
+                held.insert(&requested.critical_section_id);
             }
             Some(EventKind::EntityUnlockSent(sent)) => {
                 held.remove(&sent.critical_section_id);

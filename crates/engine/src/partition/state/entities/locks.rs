@@ -14,7 +14,7 @@ use crate::mutants;
 use crate::partition::command::{LockEntities, LocksGranted, MessageBody, Moment, Section};
 use crate::partition::state::entities::mailbox::MailKind;
 use crate::partition::state::entities::{Entity, length};
-use crate::partition::state::queue::Look;
+use crate::partition::state::queue::ScanControl;
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
 
@@ -123,10 +123,10 @@ impl State<'_> {
     /// restarts the entry.
     fn want_lock_requests(&self, entity: &Entity) -> Loaded<()> {
         let mut wanted = Vec::new();
-        entity.waiting_queue().look(&self.tx, entity.row.waiting, |item| {
-            let MailKind::Lock(request) = MailKind::read(item) else { return Look::Enough };
+        entity.waiting_queue().scan(&self.tx, entity.row.waiting, |item| {
+            let MailKind::Lock(request) = MailKind::read(item) else { return ScanControl::Enough };
             wanted.push(keys::lock_request(entity.row.number, &request.section));
-            if wanted.len() < limits::CASCADE_ROWS_MAX { Look::Further } else { Look::Enough }
+            if wanted.len() < limits::CASCADE_ROWS_MAX { ScanControl::Further } else { ScanControl::Enough }
         })?;
         self.tx.want(wanted)
     }

@@ -21,7 +21,7 @@ use prost::Message;
 use crate::event::{EventKind, HistoryEvent};
 use crate::partition::command::LockEntities;
 use crate::partition::state::entities::{Entity, length};
-use crate::partition::state::queue::{Look, Queue, QueueChunk};
+use crate::partition::state::queue::{Queue, QueueChunk, ScanControl};
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Transaction};
 
@@ -92,33 +92,33 @@ pub(crate) fn caller_of(operation: &HistoryEvent) -> Option<Caller> {
 
 impl Entity {
     pub(crate) fn waiting_queue(&self) -> Queue<'_> {
-        Queue { room: keys::MAILBOX, number: self.row.number, owner: self.id.as_str() }
+        Queue { table: keys::MAILBOX, number: self.row.number, owner: self.id.as_str() }
     }
 
     pub(crate) fn ahead_queue(&self) -> Queue<'_> {
-        Queue { room: keys::MAILBOX, number: self.row.ahead_number, owner: self.id.as_str() }
+        Queue { table: keys::MAILBOX, number: self.row.ahead_number, owner: self.id.as_str() }
     }
 
     /// Visits the operations that may be dispatched, in order.
-    pub(crate) fn look_at_operations(
+    pub(crate) fn scan_operations(
         &self,
         tx: &Transaction,
-        mut visit: impl FnMut(Bytes) -> Look,
+        mut visit: impl FnMut(Bytes) -> ScanControl,
     ) -> Loaded<()> {
-        let last = Cell::new(Look::Further);
+        let last = Cell::new(ScanControl::Further);
         let mut operation = |item| {
             last.set(match MailKind::read(item) {
                 MailKind::Operation(event) => visit(event),
-                MailKind::Lock(_) => Look::Enough,
+                MailKind::Lock(_) => ScanControl::Enough,
             });
             last.get()
         };
-        self.ahead_queue().look(tx, self.row.ahead, &mut operation)?;
+        self.ahead_queue().scan(tx, self.row.ahead, &mut operation)?;
         if self.row.lock.is_some() {
             return Ok(());
         }
-        if last.get() == Look::Further {
-            self.waiting_queue().look(tx, self.row.waiting, operation)?;
+        if last.get() == ScanControl::Further {
+            self.waiting_queue().scan(tx, self.row.waiting, operation)?;
         }
         Ok(())
     }
@@ -158,12 +158,12 @@ impl State<'_> {
         count: usize,
     ) -> Loaded<Vec<Bytes>> {
         let mut operations = Vec::new();
-        entity.waiting_queue().look(&self.tx, entity.row.waiting, |item| match MailKind::read(item) {
+        entity.waiting_queue().scan(&self.tx, entity.row.waiting, |item| match MailKind::read(item) {
             MailKind::Operation(event) if operations.len() < count => {
                 operations.push(event);
-                Look::Further
+                ScanControl::Further
             }
-            MailKind::Operation(_) | MailKind::Lock(_) => Look::Enough,
+            MailKind::Operation(_) | MailKind::Lock(_) => ScanControl::Enough,
         })?;
         let mut head = entity.row.waiting.unwrap_or_default();
         let taken = u32::try_from(operations.len()).unwrap_or(u32::MAX);
@@ -176,11 +176,11 @@ impl State<'_> {
     /// it, and no lock is granted until it is empty.
     pub(crate) fn take_calls_ahead(&mut self, entity: &mut Entity, count: usize) -> Loaded<Vec<Caller>> {
         let mut callers = Vec::new();
-        entity.ahead_queue().look(&self.tx, entity.row.ahead, |item| {
-            let MailKind::Operation(event) = MailKind::read(item) else { return Look::Enough };
-            let Some(caller) = caller_of(&read_operation(event)) else { return Look::Enough };
+        entity.ahead_queue().scan(&self.tx, entity.row.ahead, |item| {
+            let MailKind::Operation(event) = MailKind::read(item) else { return ScanControl::Enough };
+            let Some(caller) = caller_of(&read_operation(event)) else { return ScanControl::Enough };
             callers.push(caller);
-            if callers.len() < count { Look::Further } else { Look::Enough }
+            if callers.len() < count { ScanControl::Further } else { ScanControl::Enough }
         })?;
         self.take_operations(entity, u32::try_from(callers.len()).unwrap_or(u32::MAX))?;
         Ok(callers)
@@ -224,11 +224,11 @@ impl State<'_> {
 
     fn first_lock_request(&self, entity: &Entity) -> Loaded<Option<LockEntities>> {
         let mut first = None;
-        entity.waiting_queue().look(&self.tx, entity.row.waiting, |item| {
+        entity.waiting_queue().scan(&self.tx, entity.row.waiting, |item| {
             if let MailKind::Lock(request) = MailKind::read(item) {
                 first = Some(request);
             }
-            Look::Enough
+            ScanControl::Enough
         })?;
         Ok(first)
     }

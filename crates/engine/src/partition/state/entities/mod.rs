@@ -104,7 +104,7 @@ impl Entity {
     }
 
     /// Whether a paged pass over its mailbox is unfinished.
-    pub(crate) fn goes_on(&self) -> bool {
+    pub(crate) fn is_scanning(&self) -> bool {
         self.row.advancing || self.row.sifting
     }
 
@@ -158,7 +158,7 @@ impl State<'_> {
             return self.tx.remove(key);
         }
         self.tx.put(key, &entity.row)?;
-        if entity.goes_on() {
+        if entity.is_scanning() {
             let entity = entity.id.as_str().to_owned();
             self.effect(Effect::follow_up(Command::AdvanceEntity(AdvanceEntity { entity })));
         } else if entity.has_batch() {

@@ -30,15 +30,15 @@ impl State<'_> {
 
     /// The first operations due before `to`.
     pub(crate) fn due_operations(&self, to: Timestamp, limit: usize) -> Loaded<Vec<(Key, ScheduledRow)>> {
-        let room = KeyBuilder::room(keys::SCHEDULED);
-        let range = Range { from: room.clone().key(), to: room.time(to).key(), limit };
+        let prefix = KeyBuilder::table(keys::SCHEDULED);
+        let range = Range { from: prefix.clone().key(), to: prefix.time(to).key(), limit };
         Ok(self.tx.range(&range)?.into_iter().map(|(key, row)| (key, decode(&row))).collect())
     }
 
     /// The earliest due time at or after `from`.
     pub(crate) fn next_due_operation(&self, from: Timestamp) -> Loaded<Option<Timestamp>> {
-        let room = KeyBuilder::room(keys::SCHEDULED);
-        let range = Range { from: room.clone().time(from).key(), to: room.end(), limit: 1 };
+        let prefix = KeyBuilder::table(keys::SCHEDULED);
+        let range = Range { from: prefix.clone().time(from).key(), to: prefix.end(), limit: 1 };
         let first = self.tx.range(&range)?;
         Ok(first.first().map(|(_, row)| decode::<ScheduledRow>(row).due.into()))
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use node::Hub;
 use outlast_proto::durable_task as proto;
-use partition::dispatch::NAME_UNSAID;
+use partition::dispatch::NAME_OMITTED;
 use peers::work::token_of;
 use prost::Message as _;
 use proto::work_item::Request;
@@ -43,7 +43,7 @@ impl DaprWorker {
             && content_of(&item, WORK_ITEM_ENTITY).is_some()
             && let Some(token) = token_of(&item, hub.dispatch())
         {
-            hub.lacked(&token, NAME_UNSAID);
+            hub.reassign_unregistered(&token, NAME_OMITTED);
             return None;
         }
         Some(self.with_execution_id(&item).unwrap_or(item))

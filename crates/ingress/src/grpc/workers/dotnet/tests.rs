@@ -75,13 +75,13 @@ fn worker_receives_its_original_events_and_everything_else_unchanged() {
     let target_instance_id = Some("@counter@a".to_owned());
     let called =
         EntityOperationCalled { target_instance_id: target_instance_id.clone(), ..Default::default() };
-    let asked = EntityLockRequested { lock_set: vec!["@counter@a".to_owned()], ..Default::default() };
+    let requested = EntityLockRequested { lock_set: vec!["@counter@a".to_owned()], ..Default::default() };
     let unlock = EntityUnlockSent { target_instance_id, ..Default::default() };
     let granted = event(-1, EventKind::EntityLockGranted(EntityLockGranted::default()));
     let past = [
         event(0, EventKind::EntityOperationCalled(called)),
         granted.clone(),
-        event(1, EventKind::EntityLockRequested(asked)),
+        event(1, EventKind::EntityLockRequested(requested)),
         event(2, EventKind::EntityUnlockSent(unlock)),
         granted.clone(),
     ];

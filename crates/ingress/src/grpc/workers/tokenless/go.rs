@@ -89,7 +89,7 @@ impl Go {
             }
             Task::Batch { .. } => {
                 let entity = EntityId::parse(token.instance.as_str());
-                self.hub.lacked(&token, entity.as_ref().map_or("", EntityId::name));
+                self.hub.reassign_unregistered(&token, entity.as_ref().map_or("", EntityId::name));
                 return None;
             }
         };

@@ -19,7 +19,7 @@ use engine::event::TimerFired;
 use engine::time::Timestamp;
 use node::Hub;
 use outlast_proto::durable_task as proto;
-use partition::dispatch::{NAME_UNSAID, Task, Worker};
+use partition::dispatch::{NAME_OMITTED, Task, Worker};
 use peers::work::token_of;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
@@ -32,7 +32,7 @@ use crate::grpc::call::Call;
 const AGENT: &str = "grpc-java";
 /// Concurrency of a worker that declares none. The next item is sent before the previous response is durable,
 /// so more would only queue at this worker while others are free.
-const AT_ONCE: u32 = 1;
+const CONCURRENCY_MAX: u32 = 1;
 
 // Field numbers of `orchestrator_service.proto`.
 const WORK_ITEM_ORCHESTRATOR: u32 = 1;
@@ -57,7 +57,7 @@ impl Java {
             return None;
         }
         match (worker.slots.turns, worker.slots.activities, worker.slots.batches) {
-            (0, 0, 0 | 1) => worker.at_once = AT_ONCE,
+            (0, 0, 0 | 1) => worker.concurrency_max = CONCURRENCY_MAX,
             // Only entities run on a thread pool.
             (0, 0, _) => (worker.slots.turns, worker.slots.activities) = (1, 1),
             _ => {}
@@ -91,7 +91,7 @@ impl Java {
             }),
             Task::Batch { .. } if self.has_entities => return Some(item),
             Task::Batch { .. } => {
-                self.hub.lacked(&token, NAME_UNSAID);
+                self.hub.reassign_unregistered(&token, NAME_OMITTED);
                 return None;
             }
         };
@@ -170,7 +170,7 @@ pub(in crate::grpc::workers) fn speaks(call: &Call) -> bool {
 }
 
 /// Hides a rejection from the worker.
-pub(in crate::grpc::workers) fn told(hub: &Hub, settled: Result<(), Status>) -> Result<(), Status> {
+pub(in crate::grpc::workers) fn hide_rejection(hub: &Hub, settled: Result<(), Status>) -> Result<(), Status> {
     if let Err(status) = settled {
         let (hub, why) = (hub.name(), status.message());
         tracing::debug!(hub, why, "rejected a Java worker's response without notifying the worker");

@@ -26,9 +26,9 @@ fn ended(status: OrchestrationStatus) -> CompleteOrchestration {
 }
 
 /// The error type with which this action fails the orchestration; empty if it does not.
-fn failure_of(asked: Action) -> String {
-    let checked = checked(vec![task("fine", "1"), asked.clone()], 10).expect("a usable answer");
-    if checked == [task("fine", "1"), asked] {
+fn failure_of(kind: Action) -> String {
+    let checked = checked(vec![task("fine", "1"), kind.clone()], 10).expect("a usable answer");
+    if checked == [task("fine", "1"), kind] {
         return String::new();
     }
     let [Action { id: -1, kind: Some(ActionKind::CompleteOrchestration(completion)) }] = checked.as_slice()
@@ -250,9 +250,9 @@ fn payload_reference_is_not_accepted_as_a_sender_or_carryover_event_name() {
     );
     let kind =
         Some(EventKind::EventRaised(engine::event::EventRaised { name: marked(), ..Default::default() }));
-    let mut anew = ended(OrchestrationStatus::ContinuedAsNew);
-    anew.carryover_events.push(engine::event::HistoryEvent { kind, ..Default::default() });
-    assert_eq!(failure_of(action(ActionKind::CompleteOrchestration(anew))), "InvalidAction");
+    let mut continued = ended(OrchestrationStatus::ContinuedAsNew);
+    continued.carryover_events.push(engine::event::HistoryEvent { kind, ..Default::default() });
+    assert_eq!(failure_of(action(ActionKind::CompleteOrchestration(continued))), "InvalidAction");
 }
 
 #[test]

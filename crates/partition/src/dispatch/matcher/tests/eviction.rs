@@ -21,7 +21,7 @@ impl Full {
         let partition = PartitionId(u32::from(number.is_multiple_of(3)));
         let offer = Offer { partition, ..named(work.clone(), name, "") };
         self.open.insert(work, offer.clone());
-        self.table.board.offer(offer);
+        self.table.matcher.offer(offer);
         self.perform();
     }
 
@@ -32,27 +32,27 @@ impl Full {
 
     fn perform(&mut self) {
         loop {
-            let actions = self.table.board.take_actions();
+            let actions = self.table.matcher.take_actions();
             if actions.is_empty() {
                 break;
             }
             for action in actions {
                 match action {
                     Action::Assign(assignment) => {
-                        if self.table.board.deliver(assignment.hand_out, epoch(1)) {
+                        if self.table.matcher.deliver(assignment.hand_out, epoch(1)) {
                             self.out.push(assignment);
                         }
                     }
                     Action::Refill(partition) => {
                         self.refills += 1;
                         let of = self.open.values().filter(|offer| offer.partition == partition);
-                        of.cloned().for_each(|offer| self.table.board.offer(offer));
+                        of.cloned().for_each(|offer| self.table.matcher.offer(offer));
                     }
                 }
             }
         }
-        self.table.board.check();
-        assert!(self.table.board.items.len() <= self.table.board.options.items_max);
+        self.table.matcher.check();
+        assert!(self.table.matcher.items.len() <= self.table.matcher.options.items_max);
     }
 
     /// Completes the first hand-out with an accepted response.
@@ -84,7 +84,7 @@ fn a_matcher_full_of_unclaimed_work_blocks_no_other_work() {
         full.offer("quick", number);
         assert_eq!(full.answer(), turn(&format!("quick-{number}")));
     }
-    assert_eq!(full.refills, 0, "what nobody takes is not gone through again and again");
+    assert_eq!(full.refills, 0, "unmatched items are not rescanned");
     full.worker("nobodys", 3);
     full.finish();
     assert!(full.refills < 40, "{} times for 100 items in 20 places", full.refills);
@@ -124,21 +124,21 @@ fn ended_work_frees_capacity() {
     for number in 0..20 {
         let work = turn(&format!("nobodys-{number}"));
         full.open.remove(&work);
-        full.table.board.ended(work.name(), Ended::Accepted);
+        full.table.matcher.ended(work.name(), Ended::Accepted);
         full.perform();
     }
-    assert_eq!(full.table.board.items.len(), 10, "those that had found no room");
+    assert_eq!(full.table.matcher.items.len(), 10, "those that did not fit");
 }
 
 #[test]
 fn a_full_matcher_loses_no_work_under_worker_churn() {
     for seed in 0..50 {
-        let mut dice = Dice(seed);
+        let mut rng = TestRng(seed);
         let mut full = Full::new(6);
         let mut workers = Vec::new();
         for number in 0..300 {
-            let name = ["a", "b", "c"][usize::try_from(dice.roll(3)).expect("small")];
-            match dice.roll(8) {
+            let name = ["a", "b", "c"][usize::try_from(rng.roll(3)).expect("small")];
+            match rng.roll(8) {
                 0..4 => full.offer(name, number),
                 4 if workers.len() < 3 => {
                     let filter = only(Kind::Turn, &[(name, &[])]);
@@ -147,15 +147,15 @@ fn a_full_matcher_loses_no_work_under_worker_churn() {
                 5 if !workers.is_empty() => {
                     let gone = workers.remove(0);
                     full.out.retain(|out| out.stream != gone);
-                    full.table.board.disconnect(gone);
+                    full.table.matcher.disconnect(gone);
                 }
-                6 => full.table.board.owned_by(HOME, Owner { site: name.into(), ..Owner::default() }),
+                6 => full.table.matcher.owned_by(HOME, Owner { site: name.into(), ..Owner::default() }),
                 _ if !full.out.is_empty() => drop(full.answer()),
                 _ => {}
             }
             full.perform();
         }
-        full.table.board.owned_by(HOME, Owner::default());
+        full.table.matcher.owned_by(HOME, Owner::default());
         full.table.worker(3, 1);
         full.perform();
         full.table.wait(60_000);

@@ -14,17 +14,17 @@ fn given_up(works: &[Work], is_poison: impl Fn(&Work) -> bool) -> Vec<Work> {
         table.wait(100);
         let (refused, held): (Vec<_>, Vec<_>) = table.taken().into_iter().partition(|out| out.attempt > 2);
         for out in refused {
-            table.board.nothing(out.hand_out);
+            table.matcher.nothing(out.hand_out);
             failed.push(Work::clone(&out.work));
         }
         if held.iter().any(|out| is_poison(&out.work)) {
-            table.board.disconnect(worker);
+            table.matcher.disconnect(worker);
             worker = table.filtered(Filter::Everything, capacity);
         } else {
             held.iter().for_each(|out| table.answer(out, Ended::Accepted));
         }
     }
-    assert!(table.board.items.is_empty() && table.board.due().is_none());
+    assert!(table.matcher.items.is_empty() && table.matcher.due().is_none());
     failed.sort();
     failed
 }
@@ -52,7 +52,7 @@ fn restarts_delay_long_activities_only_briefly() {
     for _ in 0..3 {
         let worker = table.worker(1, 20);
         assert_eq!(table.taken().len(), 20);
-        table.board.disconnect(worker);
+        table.matcher.disconnect(worker);
     }
     table.worker(1, 20);
     table.wait(100);
@@ -69,7 +69,7 @@ fn a_rejected_version_moves_on_at_once_and_is_remembered() {
     let workers = [(); 5].map(|()| table.worker(9, 0));
     let mut rejections = 0;
     for _ in 0..20 {
-        table.board.offer(named(turn("a"), "n", "1"));
+        table.matcher.offer(named(turn("a"), "n", "1"));
         let mut out = table.one();
         while out.stream != workers[4] {
             rejections += 1;
@@ -80,8 +80,9 @@ fn a_rejected_version_moves_on_at_once_and_is_remembered() {
         table.answer(&out, Ended::Accepted);
     }
     let spread = |table: &mut Table, version: &str| {
-        (0..10)
-            .for_each(|number| table.board.offer(named(turn(&format!("{version}-{number}")), "n", version)));
+        (0..10).for_each(|number| {
+            table.matcher.offer(named(turn(&format!("{version}-{number}")), "n", version))
+        });
         table.taken().iter().map(|out| out.stream).collect::<BTreeSet<_>>().len()
     };
     assert_eq!(spread(&mut table, "2"), 5, "other versions are unaffected");
@@ -95,12 +96,12 @@ fn a_version_that_all_workers_reject_backs_off() {
     let workers = BTreeSet::from([table.worker(1, 0), table.worker(1, 0)]);
     table.offer(&turn("a"));
     for backoff in [200, 400] {
-        let asked = [(); 2].map(|()| {
+        let attempts = [(); 2].map(|()| {
             let out = table.one();
             table.abandon(&out);
             out.stream
         });
-        assert_eq!(BTreeSet::from(asked), workers);
+        assert_eq!(BTreeSet::from(attempts), workers);
         assert_eq!(table.works(), []);
         table.wait(backoff);
     }
@@ -114,8 +115,8 @@ fn instances_take_turns_beside_a_wide_fan_out() {
     table.worker(0, 1);
     (0..2).for_each(|ordinal| table.offer(&activity("small", ordinal)));
     let mut order = Vec::new();
-    while let Some(Action::Assign(out)) = table.board.take_actions().pop() {
-        assert!(table.board.deliver(out.hand_out, epoch(1)));
+    while let Some(Action::Assign(out)) = table.matcher.take_actions().pop() {
+        assert!(table.matcher.deliver(out.hand_out, epoch(1)));
         table.answer(&out, Ended::Accepted);
         order.push(Work::clone(&out.work));
     }
@@ -132,10 +133,11 @@ fn a_large_item_goes_to_a_worker_that_accepts_or_streams_it() {
         table.worker(9, 0);
         table.offer(&turn("a"));
         let (first, item) = (table.one().hand_out, ItemSize { history: 5 << 20, rest: 100 });
-        assert!(!table.board.reroute_large(first, item));
-        let taker = Taker { size, ..Taker::new(Filter::Everything, String::new(), String::new()) };
-        let able = table.board.connect(taker, slots(1, 0), u32::MAX);
-        assert!(table.board.reroute_large(first, item));
+        assert!(!table.matcher.reroute_large(first, item));
+        let profile =
+            Eligibility { size, ..Eligibility::new(Filter::Everything, String::new(), String::new()) };
+        let able = table.matcher.connect(profile, slots(1, 0), u32::MAX);
+        assert!(table.matcher.reroute_large(first, item));
         let second = table.one();
         assert_eq!((second.stream, second.attempt), (able, 1));
     }

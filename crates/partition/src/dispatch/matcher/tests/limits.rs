@@ -17,22 +17,22 @@ fn a_limit_counts_running_activities_and_blocks_no_others() {
     (0..3).for_each(|ordinal| table.offer(&activity("a", ordinal)));
     let running = table.taken();
     table.limit(limit(Some(2), None));
-    (0..3).for_each(|ordinal| table.board.offer(named(activity("b", ordinal), "n", "2")));
-    table.board.offer(named(activity("c", 0), "other", ""));
+    (0..3).for_each(|ordinal| table.matcher.offer(named(activity("b", ordinal), "n", "2")));
+    table.matcher.offer(named(activity("c", 0), "other", ""));
     table.answer(&running[0], Ended::Accepted);
     table.wait(100);
     assert_eq!(table.works(), [activity("c", 0)]);
-    assert_eq!(table.board.standings(&InstanceId::parse("b").unwrap())[0].stage, Stage::Limited);
+    assert_eq!(table.matcher.standings(&InstanceId::parse("b").unwrap())[0].stage, Stage::Limited);
     table.answer(&running[1], Ended::Accepted);
     assert_eq!(table.works(), [activity("b", 0)]);
-    table.board.set_limits(&HubLimits { version: 2, ..HubLimits::default() });
+    table.matcher.set_limits(&HubLimits { version: 2, ..HubLimits::default() });
     assert_eq!(table.works(), [activity("b", 1), activity("b", 2)]);
 }
 
 /// Runs three busy nodes for a minute, with late and lost replies and a change of coordinator. Returns the peak
 /// concurrency, and the tick and node of each start.
 fn run_cluster(limit: &ActivityLimit, seed: u64) -> (usize, Vec<(usize, usize)>) {
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut nodes = [(); 3].map(|()| Table::new());
     for table in &mut nodes {
         table.limit(limit.clone());
@@ -44,13 +44,13 @@ fn run_cluster(limit: &ActivityLimit, seed: u64) -> (usize, Vec<(usize, usize)>)
         let leader = tick / 300;
         for (node, table) in nodes.iter_mut().enumerate() {
             let remote = Coordinator::Remote(NodeId(leader as u64));
-            table.board.set_coordinator(if node == leader { Coordinator::Local } else { remote }, true);
+            table.matcher.set_coordinator(if node == leader { Coordinator::Local } else { remote }, true);
             table.wait(100);
         }
         for node in [0, 1, 2] {
-            if let Some((_, usage)) = nodes[node].board.quota_request() {
-                let reply = nodes[leader].board.grant_quotas(NodeId(node as u64), &usage).unwrap();
-                replies.extend((dice.roll(50) > 0).then_some((node, reply)));
+            if let Some((_, usage)) = nodes[node].matcher.quota_request() {
+                let reply = nodes[leader].matcher.grant_quotas(NodeId(node as u64), &usage).unwrap();
+                replies.extend((rng.roll(50) > 0).then_some((node, reply)));
             }
             for out in nodes[node].taken() {
                 starts.push((tick, node));
@@ -58,10 +58,10 @@ fn run_cluster(limit: &ActivityLimit, seed: u64) -> (usize, Vec<(usize, usize)>)
             }
         }
         peak = peak.max(running.len());
-        for (node, reply) in replies.extract_if(.., |_| dice.roll(2) == 0) {
-            nodes[node].board.quotas_granted(&reply);
+        for (node, reply) in replies.extract_if(.., |_| rng.roll(2) == 0) {
+            nodes[node].matcher.quotas_granted(&reply);
         }
-        for (node, out) in running.extract_if(.., |_| dice.roll(8) == 0) {
+        for (node, out) in running.extract_if(.., |_| rng.roll(8) == 0) {
             nodes[node].answer(&out, Ended::Accepted);
         }
     }

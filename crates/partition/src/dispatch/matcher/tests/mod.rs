@@ -48,7 +48,7 @@ fn only(kind: Kind, list: &[(&str, &[&str])]) -> Filter {
 
 /// A matcher, driven as the shell would drive it.
 struct Table {
-    board: Matcher,
+    matcher: Matcher,
     now: Duration,
 }
 
@@ -58,7 +58,7 @@ impl Table {
     }
 
     fn with(options: Options) -> Self {
-        Self { board: Matcher::new(options), now: Duration::ZERO }
+        Self { matcher: Matcher::new(options), now: Duration::ZERO }
     }
 
     fn worker(&mut self, turns: u32, activities: u32) -> StreamId {
@@ -66,21 +66,21 @@ impl Table {
     }
 
     fn offer(&mut self, work: &Work) {
-        self.board.offer(named(work.clone(), "n", ""));
+        self.matcher.offer(named(work.clone(), "n", ""));
     }
 
     /// Delivers and returns the pending assignments.
     fn taken(&mut self) -> Vec<Assignment> {
         let mut taken = Vec::new();
-        for action in self.board.take_actions() {
+        for action in self.matcher.take_actions() {
             match action {
                 // Not wanted: it ended in the step that assigned it.
-                Action::Assign(assignment) if !self.board.deliver(assignment.hand_out, epoch(1)) => {}
+                Action::Assign(assignment) if !self.matcher.deliver(assignment.hand_out, epoch(1)) => {}
                 Action::Assign(assignment) => taken.push(assignment),
                 Action::Refill(partition) => panic!("no refill of {partition:?} is expected"),
             }
         }
-        self.board.check();
+        self.matcher.check();
         taken
     }
 
@@ -95,21 +95,21 @@ impl Table {
     }
 
     fn answer(&mut self, assignment: &Assignment, ended: Ended) {
-        self.board.answered(assignment.hand_out, assignment.work.name(), epoch(1));
-        self.board.ended(assignment.work.name(), ended);
+        self.matcher.answered(assignment.hand_out, assignment.work.name(), epoch(1));
+        self.matcher.ended(assignment.work.name(), ended);
     }
 
     fn abandon(&mut self, assignment: &Assignment) {
-        self.board.abandoned(assignment.hand_out, &assignment.work, epoch(1));
+        self.matcher.abandoned(assignment.hand_out, &assignment.work, epoch(1));
     }
 
     fn limit(&mut self, limit: ActivityLimit) {
-        self.board.set_limits(&HubLimits { version: 1, activities: vec![limit], ..HubLimits::default() });
+        self.matcher.set_limits(&HubLimits { version: 1, activities: vec![limit], ..HubLimits::default() });
     }
 
     fn wait(&mut self, milliseconds: u64) {
         self.now += Duration::from_millis(milliseconds);
-        self.board.tick(self.now);
+        self.matcher.tick(self.now);
     }
 }
 
@@ -162,19 +162,19 @@ fn an_offer_goes_to_a_free_worker_at_once() {
 fn an_instances_activities_are_deduplicated_and_reported_in_order() {
     let mut table = Table::new();
     for ordinal in [2, 0, 1, 2, 0] {
-        table.board.offer(named(activity("a", ordinal), &ordinal.to_string(), ""));
+        table.matcher.offer(named(activity("a", ordinal), &ordinal.to_string(), ""));
     }
     table.offer(&turn("a"));
     table.offer(&activity("b", 0));
     let instance = InstanceId::parse("a").expect("an id");
     let names = |table: &Table| -> Vec<String> {
-        table.board.standings(&instance).into_iter().map(|item| item.name).collect()
+        table.matcher.standings(&instance).into_iter().map(|item| item.name).collect()
     };
     assert_eq!(names(&table), ["n", "0", "1", "2"]);
-    table.board.ended(activity("a", 2).name(), Ended::Accepted);
-    table.board.offer(named(activity("a", 1), "1", ""));
+    table.matcher.ended(activity("a", 2).name(), Ended::Accepted);
+    table.matcher.offer(named(activity("a", 1), "1", ""));
     assert_eq!(names(&table), ["n", "0", "1"]);
-    table.board.check();
+    table.matcher.check();
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn a_response_frees_its_slot_before_it_is_applied() {
     table.offer(&turn("a"));
     let first = table.one();
     table.offer(&turn("b"));
-    table.board.answered(first.hand_out, first.work.name(), epoch(1));
+    table.matcher.answered(first.hand_out, first.work.name(), epoch(1));
     assert_eq!(table.works(), [turn("b")]);
     table.offer(&turn("a"));
     assert_eq!(table.works(), [], "the turn of a is still being applied");
@@ -224,12 +224,12 @@ fn a_refused_late_response_does_not_affect_the_current_delivery() {
     table.offer(&turn("a"));
     let _lost = table.one();
     table.worker(1, 0);
-    table.board.disconnect(first);
+    table.matcher.disconnect(first);
     let present = table.one();
     assert_eq!(present.attempt, 2);
-    table.board.ended(turn("a").name(), Ended::Refused);
+    table.matcher.ended(turn("a").name(), Ended::Refused);
     table.offer(&turn("a"));
-    assert_eq!(table.works(), [], "it is still out");
+    assert_eq!(table.works(), [], "it is still in flight");
     table.answer(&present, Ended::Accepted);
     table.offer(&turn("a"));
     assert_eq!(table.one().attempt, 1);
@@ -242,16 +242,16 @@ fn an_accepted_late_response_also_ends_the_current_delivery() {
     table.offer(&turn("a"));
     table.one();
     table.worker(2, 0);
-    table.board.disconnect(first);
+    table.matcher.disconnect(first);
     let present = table.one();
-    table.board.ended(turn("a").name(), Ended::Accepted);
+    table.matcher.ended(turn("a").name(), Ended::Accepted);
     table.offer(&turn("a"));
     let next = table.one();
     table.answer(&present, Ended::Refused);
     table.offer(&turn("a"));
     assert_eq!(table.works(), [], "the newer hand-out is still out");
     table.answer(&next, Ended::Accepted);
-    table.board.check();
+    table.matcher.check();
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn a_dead_workers_items_go_to_others_at_once_and_before_newer_ones() {
         table.offer(&turn(name));
     }
     assert_eq!(table.works(), [turn("a"), turn("b")]);
-    table.board.disconnect(dying);
+    table.matcher.disconnect(dying);
     table.worker(3, 0);
     assert_eq!(table.works(), [turn("a"), turn("b"), turn("c")]);
 }
@@ -284,11 +284,11 @@ fn a_received_response_survives_its_workers_disconnect() {
     let dying = table.worker(1, 0);
     table.offer(&turn("a"));
     let out = table.one();
-    table.board.answered(out.hand_out, out.work.name(), epoch(1));
-    table.board.disconnect(dying);
+    table.matcher.answered(out.hand_out, out.work.name(), epoch(1));
+    table.matcher.disconnect(dying);
     table.worker(1, 0);
     assert_eq!(table.works(), []);
-    table.board.unanswered(out.hand_out, &out.work);
+    table.matcher.unanswered(out.hand_out, &out.work);
     table.wait(200);
     assert_eq!(table.one().attempt, 1, "an answer that the server could not take is no attempt");
 }
@@ -338,12 +338,12 @@ fn backoff_doubles_up_to_its_limit() {
 fn unclaimed_work_blocks_no_other_work() {
     let mut table = Table::new();
     for number in 0..1_000 {
-        table.board.offer(named(turn(&format!("odd-{number}")), &format!("odd-{}", number % 10), ""));
+        table.matcher.offer(named(turn(&format!("odd-{number}")), &format!("odd-{}", number % 10), ""));
     }
     table.filtered(only(Kind::Turn, &[("known", &[])]), slots(1, 1));
-    table.board.offer(named(turn("a"), "known", "7"));
+    table.matcher.offer(named(turn("a"), "known", "7"));
     assert_eq!(table.works(), [turn("a")]);
-    let unwanted = table.board.lanes().view().filter(|(_, waiting, taken)| *waiting == 100 && !taken);
+    let unwanted = table.matcher.lanes().view().filter(|(_, waiting, taken)| *waiting == 100 && !taken);
     assert_eq!(unwanted.count(), 10);
 }
 
@@ -351,10 +351,10 @@ fn unclaimed_work_blocks_no_other_work() {
 fn names_are_served_round_robin() {
     let mut table = Table::new();
     for number in 0..3 {
-        table.board.offer(named(turn(&format!("a{number}")), "a", ""));
+        table.matcher.offer(named(turn(&format!("a{number}")), "a", ""));
     }
     for number in 0..3 {
-        table.board.offer(named(turn(&format!("b{number}")), "b", ""));
+        table.matcher.offer(named(turn(&format!("b{number}")), "b", ""));
     }
     table.worker(4, 0);
     assert_eq!(table.works(), [turn("a0"), turn("b0"), turn("a1"), turn("b1")]);
@@ -382,10 +382,10 @@ fn workers_are_served_round_robin() {
 fn versions_match_exactly_and_activities_use_their_inherited_version() {
     let mut table = Table::new();
     table.filtered(only(Kind::Activity, &[("charge", &["3.0.0"])]), slots(5, 5));
-    table.board.offer(named(activity("a", 0), "charge", "3.0.0"));
-    table.board.offer(named(activity("a", 1), "charge", "2.0.0"));
-    table.board.offer(named(activity("a", 2), "charge", ""));
-    table.board.offer(named(turn("a"), "charge", "3.0.0"));
+    table.matcher.offer(named(activity("a", 0), "charge", "3.0.0"));
+    table.matcher.offer(named(activity("a", 1), "charge", "2.0.0"));
+    table.matcher.offer(named(activity("a", 2), "charge", ""));
+    table.matcher.offer(named(turn("a"), "charge", "3.0.0"));
     assert_eq!(table.works(), [activity("a", 0)]);
 }
 
@@ -395,8 +395,8 @@ fn work_that_is_gone_gives_its_slot_to_the_next() {
     table.worker(1, 0);
     table.offer(&turn("a"));
     table.offer(&turn("b"));
-    let [Action::Assign(first)] = &table.board.take_actions()[..] else { panic!("a is assigned") };
-    table.board.nothing(first.hand_out);
+    let [Action::Assign(first)] = &table.matcher.take_actions()[..] else { panic!("a is assigned") };
+    table.matcher.nothing(first.hand_out);
     assert_eq!(table.works(), [turn("b")]);
 }
 
@@ -405,9 +405,9 @@ fn a_hand_out_that_was_not_built_is_tried_again_and_does_not_count() {
     let mut table = Table::new();
     table.worker(1, 0);
     table.offer(&turn("a"));
-    let [Action::Assign(first)] = &table.board.take_actions()[..] else { panic!("a is assigned") };
-    table.board.give_up(first.hand_out);
-    table.board.check();
+    let [Action::Assign(first)] = &table.matcher.take_actions()[..] else { panic!("a is assigned") };
+    table.matcher.give_up(first.hand_out);
+    table.matcher.check();
     table.wait(200);
     assert_eq!(table.one().attempt, 1);
 }
@@ -417,9 +417,9 @@ fn a_worker_that_leaves_while_its_item_is_built_gets_nothing() {
     let mut table = Table::new();
     let leaving = table.worker(1, 0);
     table.offer(&turn("a"));
-    let [Action::Assign(first)] = &table.board.take_actions()[..] else { panic!("a is assigned") };
-    table.board.disconnect(leaving);
-    assert!(!table.board.deliver(first.hand_out, epoch(1)));
+    let [Action::Assign(first)] = &table.matcher.take_actions()[..] else { panic!("a is assigned") };
+    table.matcher.disconnect(leaving);
+    assert!(!table.matcher.deliver(first.hand_out, epoch(1)));
     table.worker(1, 0);
     assert_eq!(table.works(), [turn("a")]);
 }
@@ -438,8 +438,8 @@ fn a_slow_turn_goes_to_another_worker_and_the_slow_one_keeps_its_slot() {
     let moved = table.taken();
     assert!(moved.iter().all(|out| out.stream == other));
     assert_eq!(moved.len(), 2);
-    table.board.answered(taken[0].hand_out, taken[0].work.name(), epoch(1));
-    table.board.ended(turn("a").name(), Ended::Accepted);
+    table.matcher.answered(taken[0].hand_out, taken[0].work.name(), epoch(1));
+    table.matcher.ended(turn("a").name(), Ended::Accepted);
     table.offer(&turn("c"));
     assert_eq!(table.one().stream, slow);
 }
@@ -451,9 +451,9 @@ fn a_response_for_another_epoch_or_other_work_frees_no_slot() {
     table.offer(&turn("a"));
     table.offer(&turn("b"));
     let out = table.one();
-    table.board.answered(out.hand_out, out.work.name(), epoch(2));
-    table.board.answered(out.hand_out, turn("b").name(), epoch(1));
-    table.board.abandoned(out.hand_out, &out.work, epoch(2));
+    table.matcher.answered(out.hand_out, out.work.name(), epoch(2));
+    table.matcher.answered(out.hand_out, turn("b").name(), epoch(1));
+    table.matcher.abandoned(out.hand_out, &out.work, epoch(2));
     assert_eq!(table.works(), []);
     table.answer(&out, Ended::Accepted);
     assert_eq!(table.works(), [turn("b")]);
@@ -470,11 +470,11 @@ fn a_partition_that_stops_leading_is_forgotten_and_others_are_not() {
         table.one()
     };
     table.offer(&turn("waiting"));
-    table.board.offer(there);
-    table.board.reset(HOME);
-    table.board.check();
+    table.matcher.offer(there);
+    table.matcher.reset(HOME);
+    table.matcher.check();
     assert_eq!(table.works(), [], "the worker is still busy with what it got");
-    table.board.answered(out.hand_out, out.work.name(), epoch(1));
+    table.matcher.answered(out.hand_out, out.work.name(), epoch(1));
     assert_eq!(table.works(), [turn("there")]);
     table.offer(&turn("out"));
     table.worker(1, 0);
@@ -489,11 +489,11 @@ fn offers_beyond_capacity_are_requested_again() {
     let taken = table.taken();
     assert_eq!(taken.len(), 4);
     table.answer(&taken[0], Ended::Accepted);
-    assert_eq!(table.board.take_actions(), []);
+    assert_eq!(table.matcher.take_actions(), []);
     table.answer(&taken[1], Ended::Accepted);
-    assert_eq!(table.board.take_actions(), [Action::Refill(HOME)]);
+    assert_eq!(table.matcher.take_actions(), [Action::Refill(HOME)]);
     table.answer(&taken[2], Ended::Accepted);
-    assert_eq!(table.board.take_actions(), []);
+    assert_eq!(table.matcher.take_actions(), []);
 }
 
 #[test]
@@ -505,18 +505,18 @@ fn an_idle_matcher_holds_no_state_and_needs_no_timer() {
         let out = table.one();
         table.answer(&out, Ended::Accepted);
     }
-    assert_eq!(table.board.due(), None);
-    table.board.disconnect(worker);
-    let board = &table.board;
-    let empty = [board.items.len(), board.by_work.len(), board.hand_outs.len(), board.streams.len()];
+    assert_eq!(table.matcher.due(), None);
+    table.matcher.disconnect(worker);
+    let matcher = &table.matcher;
+    let empty = [matcher.items.len(), matcher.by_work.len(), matcher.hand_outs.len(), matcher.streams.len()];
     assert_eq!(empty, [0; 4]);
-    assert_eq!(board.lanes().view().count(), 0);
+    assert_eq!(matcher.lanes().view().count(), 0);
 }
 
 /// A deterministic random source: a linear congruential generator's high bits.
-struct Dice(u64);
+struct TestRng(u64);
 
-impl Dice {
+impl TestRng {
     fn roll(&mut self, sides: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % sides
@@ -531,7 +531,7 @@ fn a_random_walk_keeps_the_invariants_and_loses_no_work() {
 }
 
 fn random_walk(seed: u64) {
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut table = Table::new();
     if seed.is_multiple_of(2) {
         table.limit(ActivityLimit {
@@ -545,44 +545,44 @@ fn random_walk(seed: u64) {
     let mut out = Vec::new();
     let mut open: BTreeSet<Work> = BTreeSet::new();
     for _ in 0..300 {
-        let number = dice.roll(12);
-        let work = if dice.roll(2) == 0 {
+        let number = rng.roll(12);
+        let work = if rng.roll(2) == 0 {
             turn(&format!("i{number}"))
         } else {
             activity("i", u32::try_from(number).expect("small"))
         };
-        match dice.roll(10) {
+        match rng.roll(10) {
             0..4 => {
                 open.insert(work.clone());
-                table.board.offer(named(work, if number.is_multiple_of(3) { "x" } else { "y" }, ""));
+                table.matcher.offer(named(work, if number.is_multiple_of(3) { "x" } else { "y" }, ""));
             }
             4 if workers.len() < 4 => {
                 let turns = only(Kind::Turn, &[("x", &[]), ("y", &[])]);
-                let filter = if dice.roll(2) == 0 { Filter::Everything } else { turns };
+                let filter = if rng.roll(2) == 0 { Filter::Everything } else { turns };
                 workers.push(table.filtered(filter, slots(2, 2)));
             }
-            5 if !workers.is_empty() && dice.roll(3) == 0 => {
+            5 if !workers.is_empty() && rng.roll(3) == 0 => {
                 let worker =
-                    workers.swap_remove(usize::try_from(dice.roll(workers.len() as u64)).expect("small"));
-                table.board.disconnect(worker);
+                    workers.swap_remove(usize::try_from(rng.roll(workers.len() as u64)).expect("small"));
+                table.matcher.disconnect(worker);
             }
-            6 => table.wait(dice.roll(1_000) * 100),
-            7 if dice.roll(4) == 0 => workers.push(table.change_hands(dice.roll(2))),
+            6 => table.wait(rng.roll(1_000) * 100),
+            7 if rng.roll(4) == 0 => workers.push(table.change_owner(rng.roll(2))),
             _ if !out.is_empty() => {
                 let held: Assignment =
-                    out.swap_remove(usize::try_from(dice.roll(out.len() as u64)).expect("small"));
-                match dice.roll(4) {
+                    out.swap_remove(usize::try_from(rng.roll(out.len() as u64)).expect("small"));
+                match rng.roll(4) {
                     0 => table.abandon(&held),
                     1 => {
-                        table.board.answered(held.hand_out, held.work.name(), epoch(1));
+                        table.matcher.answered(held.hand_out, held.work.name(), epoch(1));
                     }
                     _ => {
                         table.answer(&held, Ended::Accepted);
                         open.remove(&*held.work);
                     }
                 }
-                if dice.roll(4) == 0 {
-                    table.board.unanswered(held.hand_out, &held.work);
+                if rng.roll(4) == 0 {
+                    table.matcher.unanswered(held.hand_out, &held.work);
                 }
             }
             _ => {}
@@ -594,25 +594,26 @@ fn random_walk(seed: u64) {
 
 /// Completes all open work with a worker that accepts everything.
 fn finish(table: &mut Table, open: &mut BTreeSet<Work>, mut out: Vec<Assignment>) {
-    table.board.owned_by(HOME, Owner::default());
+    table.matcher.owned_by(HOME, Owner::default());
     table.worker(50, 50);
     for _ in 0..100 {
         out.extend(table.taken());
         for held in std::mem::take(&mut out) {
             table.answer(&held, Ended::Accepted);
             open.remove(&*held.work);
-            table.board.unanswered(held.hand_out, &held.work);
+            table.matcher.unanswered(held.hand_out, &held.work);
         }
-        let answered: Vec<(HandOutId, Work)> = table.board.items.values().filter_map(lost_answer).collect();
+        let answered: Vec<(DeliveryId, Work)> =
+            table.matcher.items.values().filter_map(lost_answer).collect();
         for (hand_out, work) in answered {
-            table.board.unanswered(hand_out, &work);
+            table.matcher.unanswered(hand_out, &work);
         }
         table.wait(60_000);
     }
     assert!(open.is_empty(), "never handed out: {open:?}");
 }
 
-fn lost_answer(item: &Item) -> Option<(HandOutId, Work)> {
+fn lost_answer(item: &Item) -> Option<(DeliveryId, Work)> {
     match item.state {
         State::Answered { hand_out } => Some((hand_out, Work::clone(&item.work))),
         State::Waiting | State::Delayed { .. } | State::Building { .. } | State::Out { .. } => None,

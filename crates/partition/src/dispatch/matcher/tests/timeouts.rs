@@ -21,7 +21,7 @@ fn a_hung_activity_fails_and_leaves_a_slot() {
         }
         let failure = taken.pop().unwrap();
         assert_eq!((taken.len(), failure.timed_out), (copies, Some(Duration::from_secs(3))));
-        table.board.nothing(failure.hand_out);
+        table.matcher.nothing(failure.hand_out);
         table.offer(&activity("healthy", 0));
         assert_eq!(table.works(), [activity("healthy", 0)]);
     }
@@ -36,7 +36,7 @@ fn time_in_a_workers_queue_does_not_count() {
     table.worker(0, 100);
     for _ in 0..5 {
         table.wait(2_000);
-        table.board.queue_advanced(queue[0].hand_out);
+        table.matcher.queue_advanced(queue[0].hand_out);
         assert_eq!(table.works(), [], "another node's activities are ahead");
     }
     for out in &queue {

@@ -33,13 +33,13 @@ impl<G> Backlog<G> {
         Self { bytes: 0, reading: Reading::KeepsUp, waiting: Vec::new() }
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.waiting.is_empty() && self.is_below(BACKLOG_BYTES_MAX)
     }
 
     /// The grant, if its item is to be built now.
     pub(super) fn admit(&mut self, grant: G) -> Option<G> {
-        if self.has_room() {
+        if self.has_capacity() {
             return Some(grant);
         }
         self.waiting.push(grant);
@@ -105,6 +105,6 @@ mod tests {
             assert_eq!(backlog.is(end), ['a']);
         }
         assert_eq!(backlog.is(Reading::Behind), []);
-        assert_eq!(backlog.admit('b'), Some('b'), "nobody would release it");
+        assert_eq!(backlog.admit('b'), Some('b'), "it would never be released");
     }
 }

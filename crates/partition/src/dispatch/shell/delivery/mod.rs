@@ -59,7 +59,7 @@ impl Grant {
 
     /// Call before building the work. `None` if the worker is backlogged; the grant is then claimed again later.
     pub fn when_read(self) -> Option<Self> {
-        let Some(route) = self.route.as_ref().filter(|route| !route.has_room()).cloned() else {
+        let Some(route) = self.route.as_ref().filter(|route| !route.has_capacity()).cloned() else {
             return Some(self);
         };
         route.admit(self)
@@ -88,7 +88,7 @@ impl Grant {
         let token = item.token(shell.hub, &self.assignment);
         let mut past = self.route.as_ref().map_or(Past::Inline, |route| route.past);
         if let Item::Turn(turn, _) = &item {
-            past = past.choose(turn, self.assignment.goes_on, self.assignment.turns_held);
+            past = past.choose(turn, self.assignment.is_cached, self.assignment.turns_held);
         }
         let bytes = match item.encode(&token.sign(&shell.key), (past, bytes_max), &shell.counts) {
             Encoded::Bytes(bytes) => bytes,
@@ -99,7 +99,7 @@ impl Grant {
                     return None;
                 }
                 let size = item.size(bytes, past);
-                if self.dispatch.change(|board| board.reroute_large(self.assignment.hand_out, size)) {
+                if self.dispatch.change(|matcher| matcher.reroute_large(self.assignment.hand_out, size)) {
                     return None;
                 }
                 let reason = work_item::too_large(bytes, bytes_max);
@@ -118,11 +118,11 @@ impl Grant {
         let measure = &self.dispatch.0.measure;
         let now = measure.clock.monotonic();
         let (mut wanted, mut waited) = (false, None);
-        self.dispatch.change(|board| {
-            board.it_is(now);
-            (wanted, waited) = (board.deliver(*hand_out, token.epoch), board.waited(*hand_out));
+        self.dispatch.change(|matcher| {
+            matcher.it_is(now);
+            (wanted, waited) = (matcher.deliver(*hand_out, token.epoch), matcher.waited(*hand_out));
             if work.kind() == Kind::Turn {
-                board.keeps(*hand_out, past);
+                matcher.keeps(*hand_out, past);
             }
         });
         // Later attempts also waited for reasons other than a lack of workers.
@@ -138,13 +138,13 @@ impl Grant {
     /// Reports that the work no longer exists. The slot goes to the next item.
     pub fn nothing(mut self) {
         self.open = false;
-        self.dispatch.change(|board| board.nothing(self.assignment.hand_out));
+        self.dispatch.change(|matcher| matcher.nothing(self.assignment.hand_out));
     }
 
     fn refuse(&self, item: &Item, code: &Code, reason: String) -> Command {
         let instance = item.token(self.dispatch.0.hub, &self.assignment).instance;
         tracing::warn!(code = code.id, %instance, reason, "work item cannot be delivered to any worker");
-        self.dispatch.change(|board| board.nothing(self.assignment.hand_out));
+        self.dispatch.change(|matcher| matcher.nothing(self.assignment.hand_out));
         item.mark_stuck(reason)
     }
 }
@@ -152,7 +152,7 @@ impl Grant {
 impl Drop for Grant {
     fn drop(&mut self) {
         if self.open {
-            self.dispatch.change(|board| board.give_up(self.assignment.hand_out));
+            self.dispatch.change(|matcher| matcher.give_up(self.assignment.hand_out));
         }
     }
 }
@@ -173,7 +173,7 @@ impl WorkerStream {
 
     /// Whether the worker has responded to every delivery.
     pub fn is_answered(&self) -> bool {
-        !self.dispatch.lock().board.has_out(self.id)
+        !self.dispatch.lock().matcher.has_out(self.id)
     }
 
     /// Its worker's slots.
@@ -203,7 +203,7 @@ impl Slots {
 
     /// Sets the slot limits. The caller must not exceed those that the worker connected with, or is allowed.
     pub fn set(&self, slots: PerKind<u32>) {
-        self.dispatch.change(|board| board.resize(self.id, slots));
+        self.dispatch.change(|matcher| matcher.resize(self.id, slots));
     }
 }
 

@@ -34,7 +34,7 @@ struct Narrow {
 
 impl Narrowing {
     /// Records an invalid response to a batch of this size.
-    pub(in crate::dispatch) fn spoilt(&mut self, work: Work, operations: usize) {
+    pub(in crate::dispatch) fn on_invalid_response(&mut self, work: Work, operations: usize) {
         self.answers += 1;
         let width = (operations / SHORTER_BY).max(1);
         self.entities.insert(work, Narrow { width, left: BATCH_OPERATIONS_MAX, since: self.answers });
@@ -71,16 +71,16 @@ mod tests {
         let mut narrowing = Narrowing::default();
         for width in [100, 25, 6, 1] {
             assert_eq!(narrowing.take(&entity(0), 100), width);
-            narrowing.spoilt(entity(0), width);
+            narrowing.on_invalid_response(entity(0), width);
         }
-        assert_eq!(narrowing.take(&entity(1), 100), 100, "others go on as ever");
+        assert_eq!(narrowing.take(&entity(1), 100), 100, "others are unaffected");
         assert_eq!((0..200).position(|_| narrowing.take(&entity(0), 100) > 1), Some(100));
     }
 
     #[test]
     fn the_oldest_entities_are_evicted_at_the_limit() {
         let mut narrowing = Narrowing::default();
-        (0..=ENTITIES_MAX).for_each(|key| narrowing.spoilt(entity(key), 8));
+        (0..=ENTITIES_MAX).for_each(|key| narrowing.on_invalid_response(entity(key), 8));
         assert_eq!([0, ENTITIES_MAX].map(|key| narrowing.take(&entity(key), 8)), [8, 2]);
     }
 }

@@ -46,8 +46,8 @@ impl Route {
     }
 
     /// Whether another item may be built now.
-    pub(super) fn has_room(&self) -> bool {
-        self.lock().backlog.has_room()
+    pub(super) fn has_capacity(&self) -> bool {
+        self.lock().backlog.has_capacity()
     }
 
     /// Returns the grant, or keeps it until the worker has read enough.
