@@ -15,8 +15,8 @@ use engine::catalog::{
 };
 use engine::time::Timestamp;
 use http::StatusCode;
-use node::access::{audited, barred};
-use node::credentials::{TOKEN_PREFIX, token_hash};
+use node::catalog::access::{audited, barred};
+use node::catalog::credentials::{TOKEN_PREFIX, token_hash};
 use operations::admin::audit;
 use operations::admin::convert::{resolve_time, time};
 use runtime::auth::{Action, ROLES, Resource, authorize_credential, role_name};

@@ -15,7 +15,7 @@ use engine::partition::StatusName;
 use engine::partition::command::Moment;
 use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
-use node::work_reports::WorkReport;
+use node::hub::work_reports::WorkReport;
 use operations::admin::convert::{survive, time};
 use operations::admin::lease_views::ownership;
 use operations::admin::placement;

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use axum::extract::{MatchedPath, Request};
 use ingress::auth::ClientConnection;
-use node::credentials::AuthError;
+use node::catalog::credentials::AuthError;
 use runtime::auth::{Action, Denied, Principal, Resource, authorize, authorize_somewhere};
 use runtime::observe::codes;
 use runtime::oidc::TokenError;

@@ -2,8 +2,8 @@
 
 use engine::catalog::CATALOG;
 use node::HubError;
-use node::access::barred;
-use node::cluster::leases::claim::LeaseError;
+use node::catalog::access::barred;
+use node::leases::claim::LeaseError;
 use operations::admin::AdminError;
 use partition::messages::Unavailable;
 use peers::fail_fast;

@@ -1,56 +1,30 @@
-//! Node startup and shutdown.
+//! A running node: a data directory, a WAL, a few runner threads, the catalog and the partitions of every task hub.
 //!
-//! A node owns a data directory, a WAL, a few runner threads, the catalog and the partitions of
-//! every task hub. [`hub`] serves clients and workers, [`hubs`] creates, opens and deletes hubs,
-//! [`opening`] opens a replica, [`budget`] guards disk space, `uploads` sends large payloads, and
-//! [`store_writer`] writes checkpoints. Listeners are in `ingress`.
+//! - [`hub`] serves the clients and workers of one hub; `hubs` creates, opens and deletes hubs
+//! - [`catalog`] reads, changes and watches the catalog; [`jobs`] drives work whose state is kept there
+//! - [`replicas`] opens, checks, repairs and seals local replicas
+//! - [`cluster`] follows membership and holds the node lease; [`leases`] moves app leases
+//! - [`lifecycle`] starts and stops the node. The listeners are in `ingress` and `http-api`
 
-pub mod access;
-pub mod background;
-pub mod budget;
 pub mod catalog;
 pub mod cluster;
-mod collections;
-mod completions;
-pub mod credentials;
-mod descendants;
 pub mod doctor;
 pub mod events;
-pub mod evidence;
 pub mod faults;
-mod feeds;
-pub mod founding;
 pub mod hub;
-mod hub_names;
-mod hub_schedules;
-mod hub_tasks;
 mod hubs;
 pub mod jobs;
-pub mod layout;
-mod limits;
-mod linked_hubs;
+pub mod leases;
+pub mod lifecycle;
 pub mod lists;
-mod locks;
-mod maintenance;
-mod member;
-mod opening;
 pub mod otlp;
-mod purges;
 pub mod queued;
-mod request_counts;
+pub mod replicas;
 pub mod retention;
 pub mod schedules;
-mod search;
-mod services;
-mod start;
-pub mod store_writer;
 mod survey;
 #[doc(hidden)]
 pub mod testing;
-mod threads;
-mod uploads;
-mod volatile;
-pub mod work_reports;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -77,20 +51,20 @@ use storage::{GroupKey, GroupLog};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
-use self::budget::DiskBudget;
 use self::catalog::CatalogClient;
 use self::cluster::node_lease::Leasing;
 use self::cluster::{PeerHandler, Place};
-pub use self::completions::SmallResult;
 pub use self::hub::Hub;
-pub use self::hub_tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
 pub use self::hubs::{FirstLease, HUB_DEFAULT, HubError};
-use self::member::Member;
-pub use self::opening::tables_file;
-pub use self::start::code_of_system;
-pub use self::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
-use self::volatile::VolatileStorage;
+pub use crate::hub::completions::SmallResult;
+pub use crate::hubs::tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
+pub use crate::lifecycle::start::code_of_system;
+pub use crate::lifecycle::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
 use crate::queued::Queued;
+use crate::replicas::budget::DiskBudget;
+use crate::replicas::member::Member;
+pub use crate::replicas::opening::tables_file;
+use crate::replicas::volatile::VolatileStorage;
 
 /// Maximum pending requests per hub, and for the catalog.
 const ADMITTED_MAX: usize = 65_536;

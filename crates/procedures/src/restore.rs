@@ -13,7 +13,7 @@ use engine::catalog::{Lease, Refusal, Reply};
 use engine::id::{HubId, Lineage, PartitionId};
 use engine::partition::maintenance::AdoptLineage;
 use engine::serving::Group;
-use node::access::audited;
+use node::catalog::access::audited;
 use partition::messages::Unavailable;
 use platform::Disk;
 use runtime::observe::codes;

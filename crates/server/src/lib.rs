@@ -20,9 +20,9 @@ use ingress::auth::{Authenticator, HANDSHAKE_MAX, ListenerAuth};
 use ingress::bind::{BindError, bind, bind_if_free};
 use ingress::calls::CallThreads;
 use ingress::grpc::{self, Phase};
-use node::background;
+use node::catalog::credentials::Access;
 use node::cluster::{Place, watchdog};
-use node::credentials::Access;
+use node::lifecycle::background;
 use node::queued;
 use node::{Node, Platform, StartError};
 use node::{events, retention, schedules};
@@ -125,7 +125,7 @@ impl Server {
         let (tasks, traces) = (node.tasks().child(), node.tasks().child());
         let until_drain = tasks.child();
         // After the directory is locked, and before the location is registered.
-        node::cluster::location::store(&*node.platform().disk, node.config());
+        node::lifecycle::location::store(&*node.platform().disk, node.config());
         if let Some(membership) = &mut membership {
             membership.begin(&node).await?;
         } else {

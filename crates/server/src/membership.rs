@@ -11,8 +11,8 @@ use std::time::Duration;
 use engine::catalog::{Command, EDITION_OLDEST, RegisterNode, Reply};
 use engine::id::NodeId;
 use ingress::bind::bind;
-use node::access::audited;
 use node::catalog::CatalogWatch;
+use node::catalog::access::audited;
 use node::cluster::Place;
 use node::{Node, Platform};
 use operations::unattended::is_replaced;
@@ -202,7 +202,7 @@ impl Membership {
         node.tasks().spawn_critical("node removal", Box::pin(leaving));
         node.tasks().spawn_critical("peer list", Box::pin(watch_members));
         node.tasks().spawn_critical("certificate renewal", Box::pin(renewing));
-        node::background::spawn_member(node, Some(self.about.clone()));
+        node::lifecycle::background::spawn_member(node, Some(self.about.clone()));
         Ok(())
     }
 

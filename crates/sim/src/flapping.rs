@@ -12,8 +12,8 @@ use engine::catalog::{
 use engine::id::{HubId, LogId};
 use engine::rows::WorkingSet;
 use engine::time::Timestamp;
-use node::cluster::leases::follow::{Finding, Hold, OwnerWatch, Poll, fail_over};
-use node::cluster::leases::steps;
+use node::leases::follow::{Finding, Hold, OwnerWatch, Poll, fail_over};
+use node::leases::steps;
 use partition::dispatch::Sighting;
 use platform::fault::SimEntropy;
 

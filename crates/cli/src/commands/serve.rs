@@ -157,7 +157,7 @@ impl Join {
         let NodeRecord { cluster, node, name, address, .. } = kept.map_err(to_failure)?;
         if is_new {
             // The first start may fail, and the next may have no flags.
-            node::cluster::location::store(&*disk, config);
+            node::lifecycle::location::store(&*disk, config);
         }
         if !is_quiet {
             note(&format!("node {node} ({name}) of cluster {cluster}, peer address {address}"));

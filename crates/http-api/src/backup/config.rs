@@ -6,7 +6,7 @@ use axum::extract::State;
 use engine::catalog::backup::{KEEP_DAYS, KEEP_DAYS_MAX, SetBackup};
 use engine::catalog::{AdminOp, Command, HubView};
 use node::HubError;
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 use operations::admin::lookup::find_hub;
 use operations::admin::planner::Step;
 use operations::backup::Location;

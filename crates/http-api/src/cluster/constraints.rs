@@ -9,7 +9,7 @@ use engine::catalog::placement::loads;
 use engine::catalog::{
     AdminOp, Command, HubView, Refusal, Reply, SetNodeCapacity, SetPlacementPolicy, SetReplication,
 };
-use node::access::{audited, barred};
+use node::catalog::access::{audited, barred};
 use operations::admin::AdminError;
 use operations::admin::lookup::{find_hub, find_node};
 use operations::admin::placement::{self, change_blocker, policy_blocker};

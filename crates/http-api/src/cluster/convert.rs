@@ -6,8 +6,8 @@ use api::{ClusterNode, ClusterNodeState, Partition, Replica};
 use engine::catalog::placement::Loads;
 use engine::catalog::{NodeState, NodeView, PlacementView, Refusal, Reply};
 use engine::id::NodeId;
-use node::access::barred;
-use node::layout::Layout;
+use node::catalog::access::barred;
+use node::catalog::layout::Layout;
 use operations::admin::convert::time;
 use runtime::observe::{codes, rfc3339};
 

@@ -8,7 +8,7 @@ use engine::catalog::{Command, Refusal, Reply};
 use engine::id::PartitionId;
 use futures_util::future::OptionFuture;
 use http::StatusCode;
-use node::layout::{Layout, VotersOf};
+use node::catalog::layout::{Layout, VotersOf};
 use operations::admin::convert::parse_span;
 use operations::admin::diagnosis::findings;
 use operations::admin::health::{HealthInputs, evaluate_health};

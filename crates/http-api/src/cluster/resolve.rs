@@ -8,7 +8,7 @@ use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::HubView;
 use engine::id::{EntityId, PartitionId};
-use node::layout::{Layout, VotersOf};
+use node::catalog::layout::{Layout, VotersOf};
 use operations::admin::lookup::{find_hub, find_node};
 use runtime::auth::{Action, Resource};
 use runtime::observe::{codes, rfc3339};

@@ -4,7 +4,7 @@ use engine::catalog::placement::Absence;
 use engine::catalog::{NodeState, NodeView, Refusal, Reply, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 use node::testing::cluster::{Net, three, until};
 use node::testing::layout::layout;
 use operations::admin::health::{HealthInputs, evaluate_health};

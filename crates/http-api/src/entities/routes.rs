@@ -15,7 +15,7 @@ use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntitiesFilter, EntitiesKind};
 use engine::time::Timestamp;
 use http::request::Parts;
-use node::access::audit_event;
+use node::catalog::access::audit_event;
 use node::lists::States;
 use operations::admin::convert::resolve_time;
 use runtime::auth::{Action, Resource};

@@ -11,7 +11,7 @@ use engine::partition::command::{
 };
 use engine::partition::effect::Reply;
 use http::StatusCode;
-use node::cluster::leases::claim::Claim;
+use node::leases::claim::Claim;
 use operations::admin::lease_move;
 use runtime::auth::{Action, Principal, Resource, authorize};
 use runtime::observe::codes;

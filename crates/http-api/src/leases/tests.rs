@@ -6,8 +6,8 @@ use engine::catalog::{
     Command, GrantLease, Lease, LeaseCause, LeaseMove, MoveLease, NodeView, NoteReturn, Party,
 };
 use engine::id::NodeId;
-use node::cluster::leases::preflight::Preflight;
-use node::cluster::leases::status::LeaseStatus;
+use node::leases::preflight::Preflight;
+use node::leases::status::LeaseStatus;
 use node::testing::cluster::until;
 use node::testing::layout::layout;
 use operations::admin::handover::{self, successors};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::{NewHub, Status};
 use engine::catalog::{self, HubView, Lease, Mode, Survive};
-use node::layout::{Layout, ReplicasWanted};
+use node::catalog::layout::{Layout, ReplicasWanted};
 use node::{Hub, HubError};
 use operations::admin::convert::{mode_of, survive_of};
 use operations::admin::{locks, placement};

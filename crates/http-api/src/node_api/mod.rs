@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
-use node::credentials::Access;
+use node::catalog::credentials::Access;
 use node::{Hub, Node, Platform};
 use operations::backup::BackupService;
 use partition::clock::timestamp;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use engine::catalog::CredentialView;
 use engine::time::Timestamp;
 use http::{HeaderMap, header};
-use node::credentials::{Access, AuthError};
+use node::catalog::credentials::{Access, AuthError};
 use partition::clock::timestamp;
 use platform::Clock;
 use runtime::auth::unauthenticated::{UnauthenticatedConnection, UnauthenticatedConnections};

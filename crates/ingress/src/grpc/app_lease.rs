@@ -6,7 +6,7 @@ use bytes::Bytes;
 use engine::catalog::{Lease, Party};
 use futures_util::stream::{Stream, try_unfold};
 use node::Hub;
-use node::cluster::leases::claim::{Claim, LeaseError};
+use node::leases::claim::{Claim, LeaseError};
 use outlast_proto::worker as proto;
 use partition::dispatch::{Whose, WorkCounts};
 use prost::Message as _;

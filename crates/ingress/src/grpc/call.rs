@@ -9,7 +9,7 @@ use engine::id::{EntityId, InstanceId};
 use engine::partition::command::{Command, RequestId};
 use engine::partition::effect::Reply;
 use hyper::body::Incoming;
-use node::credentials::AuthError;
+use node::catalog::credentials::AuthError;
 use node::{HUB_DEFAULT, Hub};
 use prost::Message;
 use runtime::auth::{Action, Principal, Resource, authorize};

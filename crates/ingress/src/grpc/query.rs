@@ -13,7 +13,7 @@ use engine::partition::view::{Finished, InstanceView, InstancesFilter};
 use engine::time::Timestamp;
 use futures_util::TryFutureExt as _;
 use node::Hub;
-use node::access::audit_event;
+use node::catalog::access::audit_event;
 use node::lists::{self, Detail, Place};
 use node::queued::QueueRequest;
 use outlast_proto::durable_task as proto;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use engine::catalog::Lease;
 use futures_util::future::BoxFuture;
 use node::Node;
-use node::cluster::leases::claim::{Claim, LeaseError};
+use node::leases::claim::{Claim, LeaseError};
 use outlast_proto::durable_task::FILE_DESCRIPTOR_SET;
 use runtime::observe::codes;
 use tokio::net::TcpListener;

@@ -7,8 +7,8 @@
 use engine::limits::REWIND_BYTES_MAX;
 use engine::partition::effect::Refusal;
 use node::HubError;
-use node::access::barred;
-use node::credentials::AuthError;
+use node::catalog::access::barred;
+use node::catalog::credentials::AuthError;
 use partition::dispatch::Invalid;
 use partition::messages::Unavailable;
 use runtime::observe::codes;

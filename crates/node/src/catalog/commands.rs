@@ -9,8 +9,8 @@ use runtime::transport::links::Lane;
 use super::CatalogClient;
 use super::watch::WakeOnDrop;
 use crate::HubError;
-use crate::access::audited;
-use crate::cluster::leases::steps::BY;
+use crate::catalog::access::audited;
+use crate::leases::steps::BY;
 
 impl CatalogClient {
     /// Proposes a catalog command. All catalog commands go through here.

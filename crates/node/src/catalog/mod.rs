@@ -2,8 +2,13 @@
 //!
 //! Methods return boxed futures, so that they are compiled once and do not enlarge their callers' futures.
 
+pub mod access;
+pub mod catalog_cache;
 mod commands;
+pub mod credentials;
+pub mod layout;
 mod reads;
+pub(crate) mod services;
 mod watch;
 
 use std::fmt::Display;
@@ -23,8 +28,8 @@ pub use self::watch::CatalogWatch;
 use self::watch::Published;
 use crate::ADMITTED_MAX;
 use crate::cluster::PeerHandler;
-use crate::member::Member;
-use crate::uploads::UploadBudget;
+use crate::hub::uploads::UploadBudget;
+use crate::replicas::member::Member;
 
 /// Reads, changes and watches the catalog.
 #[derive(Debug)]

@@ -6,8 +6,8 @@ use control::Layout;
 use tokio::sync::watch;
 
 use super::CatalogClient;
-use crate::cluster::catalog_cache::cached_layout;
-use crate::layout::LastAsked;
+use crate::catalog::catalog_cache::cached_layout;
+use crate::catalog::layout::LastAsked;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Published {

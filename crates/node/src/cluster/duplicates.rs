@@ -10,15 +10,15 @@ use engine::id::NodeId;
 use runtime::transport::links::Peer;
 
 /// The incarnation of each connected node.
-pub(super) type Processes = BTreeMap<NodeId, u64>;
+pub(crate) type Processes = BTreeMap<NodeId, u64>;
 
 /// Compares this node's sessions with those that its peers report.
 #[derive(Debug, Default)]
-pub(super) struct DuplicateNodes {
+pub(crate) struct DuplicateNodes {
     /// This node's sessions.
-    pub(super) own: Processes,
+    pub(crate) own: Processes,
     /// The sessions that each peer last reported.
-    pub(super) reported: BTreeMap<NodeId, Processes>,
+    pub(crate) reported: BTreeMap<NodeId, Processes>,
     /// When a connected process first conflicted with the given winning incarnation.
     since: BTreeMap<(Peer, u64), Duration>,
     refused: BTreeSet<Peer>,
@@ -28,7 +28,7 @@ impl DuplicateNodes {
     /// The processes to reject, if that set has changed. A restarting node looks like two until the last session of
     /// its old process ends, so `timeout` must be longer than that. Reports can be stale, so a rejection lasts only
     /// as long as the report behind it.
-    pub(super) fn observe(&mut self, me: NodeId, now: Duration, timeout: Duration) -> Option<BTreeSet<Peer>> {
+    pub(crate) fn observe(&mut self, me: NodeId, now: Duration, timeout: Duration) -> Option<BTreeSet<Peer>> {
         let differs = |peer: Peer| {
             let counts = *self.reported.range(..me).find_map(|(_, reported)| reported.get(&peer.node))?;
             let case = (peer, counts);
@@ -44,7 +44,7 @@ impl DuplicateNodes {
     }
 
     /// Whether a pending conflict may become a rejection without any new report.
-    pub(super) fn has_pending_conflict(&self) -> bool {
+    pub(crate) fn has_pending_conflict(&self) -> bool {
         self.since.len() > self.refused.len()
     }
 }

@@ -11,7 +11,7 @@ use engine::serving::Lineages;
 use partition::messages::Unavailable;
 
 use crate::Node;
-use crate::layout::Layout;
+use crate::catalog::layout::Layout;
 
 /// How often per lease renewal a fence or a report checks whether it can proceed.
 const POLLS_PER_RENEWAL: u32 = 4;
@@ -75,7 +75,7 @@ impl Node {
     }
 
     /// Reports each seed set that this node has stored to the catalog. Never returns.
-    pub(super) async fn report_seed_sets(&self) {
+    pub(crate) async fn report_seed_sets(&self) {
         let (leasing, mut watch) = (&self.peer_handler.leasing, self.catalog().watch());
         loop {
             let layout = watch.layout();

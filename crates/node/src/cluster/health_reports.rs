@@ -62,7 +62,7 @@ impl Node {
         }
     }
 
-    pub(super) async fn report(&self) -> Result<(), Unavailable> {
+    pub(crate) async fn report(&self) -> Result<(), Unavailable> {
         for Finding { source, property, health, description, expires: _ } in self.findings() {
             let report = Report {
                 about: About { subject: Kind::Node(self.gateway().me()).into(), source, property },

@@ -13,9 +13,9 @@ use engine::id::{HubId, NodeId, PartitionId};
 use partition::messages::Event;
 use runtime::transport::frame::{self, Kind};
 
-use super::leases::sites::SiteView;
 use crate::Node;
-use crate::layout::Layout;
+use crate::catalog::layout::Layout;
+use crate::leases::sites::SiteView;
 
 /// How long leaders must be stable before balancing, so that all nodes know them.
 const CALM: Duration = Duration::from_secs(5);
@@ -123,7 +123,7 @@ impl Leaders {
 
 impl Node {
     /// Transfers the local leaderships that belong on other nodes.
-    pub(super) fn hand_over_misplaced(
+    pub(crate) fn hand_over_misplaced(
         &self,
         memory: &mut Leaders,
         (layout, seen): (&Layout, &SiteView<'_>),
@@ -181,8 +181,8 @@ mod tests {
 
     use engine::catalog::{PlacementView, ReplicaView};
 
-    use super::super::leases::sites::tests::node;
     use super::*;
+    use crate::leases::sites::tests::node;
 
     /// Three nodes, the first of which leads the eight partitions of a hub.
     fn asked(memory: &mut Leaders, second: u64, held: &[(u32, u64)]) -> Vec<(u32, u64)> {

@@ -14,9 +14,9 @@ use runtime::observe::codes;
 use runtime::transport::frame::{Kind, NewLineage};
 use runtime::transport::links::Lane;
 
-use super::catalog_cache::replace;
 use super::node_lease::Leasing;
 use crate::Node;
+use crate::catalog::catalog_cache::replace;
 
 /// A seed node's durable state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct LineageStore {
     /// The groups that have started a new lineage.
     pub lineages: Lineages,
     /// The longest node lease ever granted; zero if none.
-    pub(super) longest: Duration,
+    pub(crate) longest: Duration,
 }
 
 /// The on-disk format.
@@ -81,14 +81,14 @@ pub fn read(disk: &dyn Disk, data_dir: &Path) -> std::io::Result<LineageStore> {
 
 impl Leasing {
     /// Handles a request to persist a new lineage. The sender retries until this seed node confirms.
-    pub(super) fn begins(&self, from: NodeId, begun: NewLineage) {
+    pub(crate) fn begins(&self, from: NodeId, begun: NewLineage) {
         if self.enforce(begun.into()) {
             let _sent = self.links.send(from, Lane::Urgent, Kind::Began(begun));
         }
     }
 
     /// Whether `grantor` has confirmed all these fences. Asks it for the others; call again to retry.
-    pub(super) fn confirm(&self, grantor: NodeId, lineages: &Lineages) -> bool {
+    pub(crate) fn confirm(&self, grantor: NodeId, lineages: &Lineages) -> bool {
         let mut is_confirmed = true;
         for fence in lineages.iter() {
             if grantor == self.me {
@@ -104,7 +104,7 @@ impl Leasing {
 
 impl Node {
     /// Persists this node's pending state.
-    pub(super) fn persist_lineages(&self) {
+    pub(crate) fn persist_lineages(&self) {
         let leasing = &self.peer_handler.leasing;
         let Some(histories) = leasing.wanted() else { return };
         let kept = LineageFile::from(&histories);

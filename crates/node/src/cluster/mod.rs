@@ -1,53 +1,35 @@
 //! The parts of a node that exist because it belongs to a cluster.
 //!
-//! - `reconciler` drives the `control` crate. `local_state` supplies its input; `replicas`, `proposals`, [`repair`],
-//!   `rollback` and `catalog_cache` execute its actions
-//! - `registry`: the open replicas; [`snapshots`]: snapshot transfer; `disk_space`: snapshots that do not fit
+//! - [`reconciler`] drives the `control` crate. `local_state` supplies its input; `proposals` and `rollback` execute its
+//!   actions, with [`crate::replicas`]
 //! - `peer_handler`: peer messages and failure detection; `duplicates`: two processes with one node identity
-//! - [`scrubber`], [`watchdog`], `health_reports`: find and report faults; [`corrupt_replicas`]: wipe and resync
-//! - [`outages`]: declares quorum loss; [`restart`]: reopens one replica
+//! - [`watchdog`], `health_reports`: find and report faults; [`outages`]: declares quorum loss
 //! - [`node_lease`]: whether this node may serve; [`fence`] ends lineages, and `lineages` stores that
-//! - `sealing`, [`seal_files`]: close, seal and quarantine the replicas of an ended lineage
-//! - [`location`]: the node's site and domains, kept across restarts
-//! - [`leases`]: app leases; [`leader_balance`]: leader placement; `shutdown`: graceful shutdown
+//! - [`leader_balance`]: leader placement
 
-pub mod catalog_cache;
-pub mod corrupt_replicas;
-mod disk_space;
 mod duplicates;
 pub mod fence;
 mod health_reports;
 pub mod leader_balance;
-pub mod leases;
 pub mod lineages;
 mod local_state;
-pub mod location;
 pub mod node_lease;
 pub mod outages;
 mod peer_handler;
 mod proposals;
 pub(crate) mod reconciler;
-pub mod repair;
-mod replicas;
-pub mod restart;
 mod rollback;
-pub mod scrubber;
-pub mod seal_files;
-mod sealing;
-mod shutdown;
-mod stop_check;
 #[cfg(test)]
 mod tests;
-mod upgrade;
 pub mod watchdog;
 
 use std::sync::Arc;
 
 use peers::gateway::Gateway;
 
-pub use self::catalog_cache::OnDisk;
 pub use self::peer_handler::{Broken, PeerHandler};
-pub(crate) use self::upgrade::HoldCursor;
+pub use crate::catalog::catalog_cache::OnDisk;
+pub(crate) use crate::lifecycle::upgrade::HoldCursor;
 
 /// A process's identity in its cluster, and its connection to the other nodes.
 #[derive(Debug, Clone)]

@@ -29,8 +29,8 @@ use tokio::sync::Notify;
 
 use super::lineages::LineageStore;
 use crate::Node;
-use crate::layout::Layout;
-use crate::opening::CATALOG;
+use crate::catalog::layout::Layout;
+use crate::replicas::opening::CATALOG;
 
 /// The nodes with a catalog replica. `None` if the layout lacks the catalog's placement.
 pub fn seeds(layout: &Layout) -> Option<BTreeSet<NodeId>> {
@@ -47,16 +47,16 @@ pub struct Leasing {
     pub serving: Serving,
     /// The time according to a quorum of seed nodes.
     pub agreed: AgreedTime,
-    pub(super) settings: config::Serving,
-    pub(super) me: NodeId,
-    pub(super) links: Links,
+    pub(crate) settings: config::Serving,
+    pub(crate) me: NodeId,
+    pub(crate) links: Links,
     clock: Arc<dyn Clock>,
     inside: Mutex<Inner>,
     /// Wakes the renewal task.
     moved: Notify,
     opening: Mutex<()>,
     /// Lets the watchdog detect a renewal task that is blocked on the disk.
-    pub(super) pulse: Pulse,
+    pub(crate) pulse: Pulse,
 }
 
 #[derive(Debug)]
@@ -134,7 +134,7 @@ impl Leasing {
     }
 
     /// Loads the catalog's fences and then its seed nodes, so that a new seed node never grants without them.
-    pub(super) fn know(&self, layout: &Layout) {
+    pub(crate) fn know(&self, layout: &Layout) {
         let Some(seeds) = seeds(layout) else { return };
         let fences = layout.placement(CATALOG, PartitionId(0)).map(PlacementView::fences).unwrap_or_default();
         for fence in fences.iter() {
@@ -149,7 +149,7 @@ impl Leasing {
     }
 
     /// Renews immediately when a seed node connects.
-    pub(super) fn connected(&self, node: NodeId) {
+    pub(crate) fn connected(&self, node: NodeId) {
         if self.lock().lease.seeds().contains(&node) {
             self.moved.notify_one();
         }
@@ -174,7 +174,7 @@ impl Leasing {
     }
 
     /// Handles a lease request. A node that does not yet know that it is a seed node ignores it.
-    pub(super) fn asked(&self, from: NodeId, request: NodeLeaseRequest) {
+    pub(crate) fn asked(&self, from: NodeId, request: NodeLeaseRequest) {
         let inner = self.lock();
         if inner.lease.seeds().contains(&self.me)
             && let Some(Grant { length, lineages }) = inner.grant(request.mark)
@@ -187,7 +187,7 @@ impl Leasing {
     }
 
     /// Handles a grant.
-    pub(super) fn on_grant(&self, from: NodeId, grants: NodeLeaseGrant) {
+    pub(crate) fn on_grant(&self, from: NodeId, grants: NodeLeaseGrant) {
         let (sent_at, now) = (Duration::from_micros(grants.asked), self.clock.monotonic());
         self.lock().round_trips.answered(from, now.saturating_sub(sent_at));
         if grants.wall > 0 {
@@ -199,7 +199,7 @@ impl Leasing {
     }
 
     /// Re-evaluates whether this node's links are slow.
-    pub(super) fn check_links(&self) -> bool {
+    pub(crate) fn check_links(&self) -> bool {
         let Inner { round_trips, lease, .. } = &mut *self.lock();
         round_trips.sample(lease.seeds())
     }
@@ -246,18 +246,18 @@ impl Leasing {
         self.lock().over.count(group, lineage)
     }
 
-    pub(super) fn seeds(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn seeds(&self) -> BTreeSet<NodeId> {
         self.lock().lease.seeds().clone()
     }
 
     /// See [`Lease::is_from_current_seeds`].
-    pub(super) fn is_from_current_seeds(&self) -> bool {
+    pub(crate) fn is_from_current_seeds(&self) -> bool {
         self.lock().lease.is_from_current_seeds(now(&*self.clock))
     }
 
     /// Enforces a committed fence. Returns whether it is on disk and every grant made without it has expired. Former
     /// seed nodes confirm too, because a lost node may still ask them.
-    pub(super) fn enforce(&self, (group, lineage): (Group, Lineage)) -> bool {
+    pub(crate) fn enforce(&self, (group, lineage): (Group, Lineage)) -> bool {
         let mut inner = self.lock();
         let now = now(&*self.clock);
         if !inner.wanted.lineages.knows(group, lineage) {
@@ -270,23 +270,23 @@ impl Leasing {
     }
 
     /// The state to persist, if it differs from that on disk. Only seed nodes need to store the lease length.
-    pub(super) fn wanted(&self) -> Option<LineageStore> {
+    pub(crate) fn wanted(&self) -> Option<LineageStore> {
         let Inner { wanted, kept, lease, .. } = &*self.lock();
         let is_due = wanted.lineages != kept.lineages || (wanted != kept && lease.seeds().contains(&self.me));
         is_due.then(|| wanted.clone())
     }
 
     /// Records that this state is now on disk.
-    pub(super) fn keeps(&self, kept: LineageStore) {
+    pub(crate) fn keeps(&self, kept: LineageStore) {
         self.lock().kept = kept;
     }
 
     /// Records a seed node's confirmation of a new lineage.
-    pub(super) fn began(&self, seed: NodeId, begun: NewLineage) {
+    pub(crate) fn began(&self, seed: NodeId, begun: NewLineage) {
         self.lock().confirmed_by.entry(begun.into()).or_default().insert(seed);
     }
 
-    pub(super) fn has_confirmed(&self, seed: NodeId, fence: (Group, Lineage)) -> bool {
+    pub(crate) fn has_confirmed(&self, seed: NodeId, fence: (Group, Lineage)) -> bool {
         self.lock().confirmed_by.get(&fence).is_some_and(|seeds| seeds.contains(&seed))
     }
 }

@@ -16,8 +16,8 @@ use runtime::observe::codes;
 use tokio::sync::watch;
 
 use crate::Node;
-use crate::evidence::{Collected, NODE_CALLS_SINCE};
-use crate::layout::Layout;
+use crate::catalog::layout::Layout;
+use crate::replicas::evidence::{Collected, NODE_CALLS_SINCE};
 
 /// The time between checks, and the timeout of each.
 const INTERVAL: Duration = Duration::from_secs(1);

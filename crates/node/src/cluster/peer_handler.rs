@@ -22,12 +22,12 @@ use runtime::transport::links::{FrameHandler, Peer};
 use storage::GroupKey;
 use tokio::sync::Notify;
 
-use super::catalog_cache::OnDisk;
-use super::corrupt_replicas::CorruptReplicas;
 use super::duplicates::DuplicateNodes;
 use super::node_lease::Leasing;
-use super::sealing::EndedReplicas;
 use crate::Node;
+use crate::catalog::catalog_cache::OnDisk;
+use crate::replicas::corrupt_replicas::CorruptReplicas;
+use crate::replicas::sealing::EndedReplicas;
 
 /// The state shared between peer sessions and the node's cluster tasks.
 #[derive(Debug)]
@@ -43,20 +43,20 @@ pub struct PeerHandler {
     /// A lease has changed, or may have.
     pub(crate) leases_moved: Notify,
     /// Connectivity or the set of nodes has changed.
-    pub(super) connectivity_changed: Notify,
+    pub(crate) connectivity_changed: Notify,
     /// Lets the watchdog detect a stalled reconciler task.
-    pub(super) following: Pulse,
+    pub(crate) following: Pulse,
     detector: Mutex<FailureDetector>,
     /// Serialises connectivity reports, so that peers receive the newest last.
     report_lock: Mutex<()>,
     /// The state of the layout cache.
-    pub(super) on_disk: Mutex<OnDisk>,
+    pub(crate) on_disk: Mutex<OnDisk>,
     /// Partitions whose replica here is closed.
     broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
     /// The salvaged state of closed replicas with a corrupt log.
     pub(crate) corrupt_replicas: CorruptReplicas,
     /// The replicas of ended lineages that are not quarantined yet.
-    pub(super) ended: EndedReplicas,
+    pub(crate) ended: EndedReplicas,
 }
 
 /// Why a partition's replica here is closed.
@@ -138,7 +138,7 @@ impl PeerHandler {
     }
 
     /// See [`Broken::Contested`].
-    pub(super) fn is_contested(&self, hub: HubId) -> bool {
+    pub(crate) fn is_contested(&self, hub: HubId) -> bool {
         let broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
         broken.get(&(hub, PartitionId(0))) == Some(&Broken::Contested)
     }
@@ -180,7 +180,7 @@ impl PeerHandler {
     }
 
     /// The highest cluster version of each connected node that has reported one.
-    pub(super) fn editions(&self) -> BTreeMap<NodeId, u32> {
+    pub(crate) fn editions(&self) -> BTreeMap<NodeId, u32> {
         self.lock().editions.clone()
     }
 
@@ -216,7 +216,7 @@ impl PeerHandler {
 
     /// The number of unresponsive nodes.
     #[cfg(test)]
-    pub(super) fn silent(&self) -> usize {
+    pub(crate) fn silent(&self) -> usize {
         self.lock().silence.absent(Duration::ZERO).nodes.len()
     }
 
@@ -227,7 +227,7 @@ impl PeerHandler {
     }
 
     /// The leader pins in effect.
-    pub(super) fn held(&self, now: Duration) -> BTreeMap<(HubId, PartitionId), NodeId> {
+    pub(crate) fn held(&self, now: Duration) -> BTreeMap<(HubId, PartitionId), NodeId> {
         let mut state = self.lock();
         state.held.retain(|_, (hold, until)| {
             now < *until.get_or_insert(now + Duration::from_secs(hold.seconds.into()))
@@ -280,7 +280,7 @@ impl Node {
     }
 
     /// Reports this node's sessions, queued writes and faults to its peers, if they have changed.
-    pub(super) fn report_connectivity(&self) {
+    pub(crate) fn report_connectivity(&self) {
         let _in_order = self.peer_handler.report_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let (queued, log) = (self.queued.waiting(), &self.metrics.log);
         let has_failed = self.is_one_of_several() && (log.poisoned.get() != 0 || log.stalled.get() != 0);

@@ -12,7 +12,7 @@ use storage::GroupKey;
 use crate::Node;
 
 impl Node {
-    pub(super) async fn propose_moves(&self, moves: &[Move]) {
+    pub(crate) async fn propose_moves(&self, moves: &[Move]) {
         for step in moves {
             match self.catalog.propose(Command::PlaceReplicas(move_command(step))).await {
                 Ok(Reply::Placement(_)) => tracing::info!(
@@ -28,12 +28,12 @@ impl Node {
         }
     }
 
-    pub(super) async fn evict(&self, key: GroupKey, placement: PlaceReplicas) -> Option<Event> {
+    pub(crate) async fn evict(&self, key: GroupKey, placement: PlaceReplicas) -> Option<Event> {
         let reply = self.catalog.propose(Command::PlaceReplicas(placement)).await;
         matches!(reply, Ok(Reply::Placement(_))).then_some(Event::Repair(RepairEvent::Evicted(key)))
     }
 
-    pub(super) async fn report_shortage(&self, step: Move) -> Option<Event> {
+    pub(crate) async fn report_shortage(&self, step: Move) -> Option<Event> {
         self.report().await.ok()?;
         let (code, hub, partition) = (codes::ROWS_TOO_LARGE.id, step.hub.0, step.partition.0);
         tracing::warn!(code, hub, partition, "replica does not fit on this disk; moving it to another node");
@@ -57,7 +57,7 @@ impl Node {
             )
     }
 
-    pub(super) async fn propose_edition(&self, raise: RaiseEdition) {
+    pub(crate) async fn propose_edition(&self, raise: RaiseEdition) {
         // A new cluster has no release to return to. Otherwise an unreadable audit log counts as a hold,
         // because the raise cannot be undone.
         let is_new = self.catalog.cluster_settings().await.is_ok_and(|settings| settings.edition() == 1);

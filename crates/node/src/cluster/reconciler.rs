@@ -14,7 +14,7 @@ use partition::messages::Unavailable;
 use runtime::observe::codes;
 use tokio::sync::RwLockReadGuard;
 
-use crate::layout::LastAsked;
+use crate::catalog::layout::LastAsked;
 use crate::{HubError, Node, StartError};
 
 /// The time between rounds when no change is announced.
@@ -54,7 +54,7 @@ async fn reconcile(node: Arc<Node>, about: Option<RegisterNode>) {
 }
 
 /// Executes the reconciler's actions.
-pub(super) struct Driver<'a> {
+pub(crate) struct Driver<'a> {
     node: &'a Arc<Node>,
     reconciler: Reconciler,
     last_read: Option<LastAsked>,
@@ -63,13 +63,13 @@ pub(super) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    pub(super) fn new(node: &'a Arc<Node>, about: Option<RegisterNode>) -> Self {
+    pub(crate) fn new(node: &'a Arc<Node>, about: Option<RegisterNode>) -> Self {
         let reconciler = Reconciler::new(about, node.config.placement.discard_forked);
         Self { node, reconciler, last_read: None, hubs_guard: None }
     }
 
     /// Reads the catalog once and acts on it.
-    pub(super) async fn round(&mut self) -> Result<(), HubError> {
+    pub(crate) async fn round(&mut self) -> Result<(), HubError> {
         self.hubs_guard = Some(self.node.hub_sync.read().await);
         let result = self.drive(Event::Start(self.node.catalog().last_accepted_layout())).await;
         self.hubs_guard = None;

@@ -8,14 +8,14 @@ use super::Broken;
 use crate::Node;
 
 impl Node {
-    pub(super) fn report_rollback(&self, node: Option<NodeId>) {
+    pub(crate) fn report_rollback(&self, node: Option<NodeId>) {
         if self.metrics.partitions.catalog_older.set(1) == 0 {
             let code = codes::CATALOG_OLDER.id;
             tracing::error!(code, ?node, "catalog rollback detected: it lacks changes this node has seen");
         }
     }
 
-    pub(super) async fn close_contested(&self, hub: &HubView) {
+    pub(crate) async fn close_contested(&self, hub: &HubView) {
         if !self.peer_handler.is_contested(hub.id) {
             let code = codes::CATALOG_OLDER.id;
             tracing::error!(code, hub = hub.name, "closing task hub: the catalog gave its id to another hub");

@@ -11,7 +11,7 @@ use engine::partition::feed::Lifecycle;
 use engine::partition::feed::command::LeaseEvent;
 
 use super::lease::append;
-use crate::work_reports::working_apps;
+use crate::hub::work_reports::working_apps;
 use crate::{Hub, Node};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);

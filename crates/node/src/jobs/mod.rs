@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::Node;
 use crate::catalog::CatalogClient;
-use crate::hub_tasks::while_led_here;
+use crate::hubs::tasks::while_led_here;
 
 /// Limits how often catalog changes start a round, because a job's own commands wake it too.
 const WAKE_INTERVAL_MIN: Duration = Duration::from_millis(50);

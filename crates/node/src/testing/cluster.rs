@@ -126,7 +126,7 @@ pub async fn try_open(
 pub async fn start_at(net: &Net, (id, site): (u64, &str), disk: platform::fault::SimDisk) -> Member {
     let node = open(net, (id, site), &disk).await;
     let (id, site, gateway) = (NodeId(id), node.config().location.site.clone(), Arc::clone(node.gateway()));
-    crate::background::spawn_member(&node, Some(RegisterNode { site, ..about(id) }));
+    crate::lifecycle::background::spawn_member(&node, Some(RegisterNode { site, ..about(id) }));
     net.join(id, gateway);
     Member { id, node, disk }
 }

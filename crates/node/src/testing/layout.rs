@@ -10,7 +10,7 @@ use engine::catalog::{
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 
-use crate::layout::Layout;
+use crate::catalog::layout::Layout;
 
 /// Three nodes in two zones. Partition 0 of the hub `orders` is on all three; partition 1 and the catalog are on the
 /// first.

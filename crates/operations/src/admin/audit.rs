@@ -3,7 +3,7 @@
 use api::{AuditCheckpoint, AuditEvent};
 use engine::catalog::{AuditEventView, Broken, Link, Outcome};
 use engine::time::Timestamp;
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 use runtime::observe::rfc3339;
 
 use super::convert::time;

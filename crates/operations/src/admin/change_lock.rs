@@ -2,7 +2,7 @@
 
 use engine::catalog::{AdminOp, Guard, Lock, POLICY_SINCE, RecordAuditEvent, Refusal, Scratch};
 use futures_util::future::BoxFuture;
-use node::access::audit_event;
+use node::catalog::access::audit_event;
 use node::{HubError, Node};
 
 /// Fails if the lock forbids `operation` on the target `on`, and audits that under the name `by`.

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{MoveMode, NewLeaseMove};
 use engine::catalog::{FOLLOW_WORKERS_SINCE, LeaseCause, MoveReason, NodeState, NodeView, Party};
 use engine::id::{HubId, NodeId};
-use node::cluster::leases::preflight::Preflight;
-use node::cluster::leases::status::LeaseStatus;
+use node::leases::preflight::Preflight;
+use node::leases::status::LeaseStatus;
 use partition::dispatch::{Needed, NeededKind};
 
 use super::AdminError;

@@ -12,8 +12,8 @@ use engine::catalog::placement::Cluster;
 use engine::catalog::{EDITION, HubView, Lease};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
-use node::layout::Layout;
-use node::work_reports::HubDiagnosis;
+use node::catalog::layout::Layout;
+use node::hub::work_reports::HubDiagnosis;
 use runtime::observe::{codes, rfc3339};
 
 use super::convert::time;

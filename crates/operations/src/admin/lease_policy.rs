@@ -11,7 +11,7 @@ use engine::catalog::{
     Window, WorkerGrant,
 };
 use engine::time::Timestamp;
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 use runtime::config::parse_receiver;
 
 use super::AdminError;

@@ -8,7 +8,7 @@ use engine::catalog::{
     self, Lease, LeaseCause, LeaseChange, LeaseMove, LogPosition, MoveReason, OtherApps, Ownership,
 };
 use engine::time::Timestamp;
-use node::cluster::leases::preflight::Preflight;
+use node::leases::preflight::Preflight;
 use runtime::webhook::envelope::cause;
 
 use super::convert::time;

@@ -2,7 +2,7 @@
 
 use engine::catalog::{HubView, NodeView};
 use engine::id::{HubId, NodeId};
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 
 use super::AdminError;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use engine::catalog::placement::{blocked_by, weakened_by};
 use engine::catalog::{NodeView, PlacementView};
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 
 use super::lookup::{describe_hub, hub_name};
 

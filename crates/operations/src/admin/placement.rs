@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::{HubPlacement, HubReplication, NewHub};
 use engine::catalog::placement::obstacle_to;
 use engine::catalog::{HubView, PlacementPolicy, REPLICAS_MIN, REPLICAS_TARGET};
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 
 use super::AdminError;
 use super::convert::survive_of;

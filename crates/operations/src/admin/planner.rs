@@ -15,9 +15,9 @@ use engine::catalog::{
     SetLimits, SetNodeCapacity, SetNodeState, SetPlacementPolicy, SetReplication, UndeleteHub, WorkerGrant,
 };
 use engine::time::Timestamp;
-use node::access::audit_event;
-use node::cluster::leases::status::LeaseStatus;
-use node::layout::Layout;
+use node::catalog::access::audit_event;
+use node::catalog::layout::Layout;
+use node::leases::status::LeaseStatus;
 
 use super::convert::{mode_of, parse_time};
 use super::lease_policy::{self, PAUSE_MAX, check_new_sites, check_site, merge_policy, set_policy_command};

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use engine::catalog::placement::{FaultTolerance, assess_tolerance};
 use engine::catalog::{CATALOG, PlacementView, ReplicaView};
 use engine::id::{HubId, NodeId, PartitionId};
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 
 type Group = (HubId, PartitionId);
 

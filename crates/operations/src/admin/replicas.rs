@@ -3,8 +3,8 @@
 use engine::catalog::placement::{Requirements, Warning, barred, loads, warnings};
 use engine::catalog::{HubView, Lease, NodeState, NodeView, Ownership, PlaceReplicas, PlacementView};
 use engine::id::{NodeId, PartitionId};
-use node::cluster::repair::without;
-use node::layout::Layout;
+use node::catalog::layout::Layout;
+use node::replicas::repair::without;
 
 use super::AdminError::{self, ReplicaChangeRejected};
 use super::lookup::{find_hub, find_node};

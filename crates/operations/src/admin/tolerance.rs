@@ -10,7 +10,7 @@ use engine::catalog::placement::{
 };
 use engine::catalog::{CATALOG, PlacementView};
 use engine::id::{HubId, NodeId};
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 
 use super::convert::survive;
 use super::lookup::{describe_hub, hub_name};

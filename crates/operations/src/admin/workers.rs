@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use api::Warning;
 use engine::catalog::Lease;
-use node::cluster::leases::follow::Hold;
-use node::work_reports::{HubDiagnosis, WorkReport, working_apps};
+use node::hub::work_reports::{HubDiagnosis, WorkReport, working_apps};
+use node::leases::follow::Hold;
 use partition::dispatch::{Needed, NeededKind};
 use runtime::observe::codes;
 

@@ -10,8 +10,8 @@ use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{AdminOp, HubView};
 use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation};
 use futures_util::future::BoxFuture;
-use node::access::audit_event;
-use node::layout::VotersOf;
+use node::catalog::access::audit_event;
+use node::catalog::layout::VotersOf;
 use procedures::OperationError;
 
 use super::{BackupService, require_edition};

@@ -19,7 +19,7 @@ use engine::partition::{StatusName, view};
 use engine::payload::{self, Reference};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
-use node::access::audit_event;
+use node::catalog::access::audit_event;
 use node::{Hub, Node};
 use partition::payloads::{PayloadThresholds, part_of};
 use procedures::OperationError;

@@ -8,7 +8,7 @@ use engine::catalog::backup::{KEEP_DAYS_MAX, SetBackup};
 use engine::catalog::{Command, HubView};
 use engine::partition::maintenance::{Barrier, Operation};
 use futures_util::future::{BoxFuture, join_all};
-use node::access::audited;
+use node::catalog::access::audited;
 use node::{Hub, Node};
 use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;

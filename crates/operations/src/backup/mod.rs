@@ -34,6 +34,7 @@ use engine::catalog::{self, Refusal};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::{HubError, Node, for_each_open_hub};
+use procedures::OperationError;
 use runtime::tasks::Supervisor;
 use tokio::sync::{Semaphore, watch};
 
@@ -44,7 +45,6 @@ pub(crate) use host::JobHost;
 pub use instance::InstanceRequest;
 pub use manage::{HubBackup, set_backup, status};
 pub use object_stores::ObjectStores;
-use procedures::OperationError;
 pub(crate) use publish::awaits_takeover;
 pub use replay::Replay;
 pub use sources::{RestorePoint, Scratch, Selector};
@@ -93,7 +93,7 @@ impl BackupService {
         by: &str,
         command: catalog::Command,
     ) -> Result<catalog::Reply, OperationError> {
-        Ok(self.node.catalog().change_hub(hub, node::access::audited(by, command)).await?)
+        Ok(self.node.catalog().change_hub(hub, node::catalog::access::audited(by, command)).await?)
     }
 
     /// The object stores that it uses.

@@ -13,7 +13,7 @@ use engine::catalog::drills::{Drill, DrillState, DrillStep, Drills};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::Node;
-use node::access::audited;
+use node::catalog::access::audited;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::OperationError;
 use runtime::observe::codes;

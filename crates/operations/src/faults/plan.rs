@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{FAULT_SECONDS_MAX, FaultKind, NewFault};
 use engine::catalog::{HubView, Lease, PlacementView, ReplicaView};
 use engine::id::NodeId;
+use node::catalog::layout::Layout;
 use node::faults::FaultEffect;
-use node::layout::Layout;
 
 use crate::admin::lookup::find_node;
 use crate::admin::replicas::cannot_lead;

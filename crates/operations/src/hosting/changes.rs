@@ -3,7 +3,7 @@
 use api::{NewService, PlannedChange, ServiceScale, ServiceSpec, Specification};
 use engine::catalog::services::{ChangeService, SERVICES_MAX, SERVICES_SINCE, Service, ServiceAction};
 use engine::catalog::{Command, Refusal, Reply};
-use node::access::{audited, barred};
+use node::catalog::access::{audited, barred};
 use node::{HUB_DEFAULT, Node};
 use partition::messages::Unavailable;
 use procedures::OperationError;

@@ -8,7 +8,7 @@ use engine::catalog::health::{Finding, Health, Kind, Subject};
 use engine::catalog::services::Service;
 use engine::catalog::services::placement::exclusion;
 use node::Node;
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 use peers::fail_fast;
 use procedures::OperationError;
 use runtime::config::Config;

@@ -13,7 +13,7 @@ use control::replicas::place_of;
 use engine::catalog::{CATALOG, EDITION};
 use engine::id::{NodeId, PartitionId};
 use engine::recovery::Position;
-use node::cluster::catalog_cache::{CREDENTIALS_FILE, LAYOUT_FILE};
+use node::catalog::catalog_cache::{CREDENTIALS_FILE, LAYOUT_FILE};
 use node::{Platform, tables_file};
 use partition::log_writer;
 use peers::Refusal;

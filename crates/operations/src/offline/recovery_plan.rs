@@ -6,7 +6,7 @@ use std::sync::Arc;
 use archive::objects::ClusterRecovery;
 use engine::id::NodeId;
 use engine::recovery::Position;
-use node::cluster::catalog_cache::CacheFile;
+use node::catalog::catalog_cache::CacheFile;
 use peers::Refusal;
 use peers::identity::{ClusterId, Fingerprint};
 use peers::net::{Connector, probe};

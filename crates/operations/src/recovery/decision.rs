@@ -4,7 +4,7 @@ use api::DecideRequest;
 use engine::catalog::recovery::{DataLossDecision, RecoveryJob, RecoveryStep, Resolution};
 use engine::catalog::{Refusal, Reply};
 use futures_util::future::BoxFuture;
-use node::access::audited;
+use node::catalog::access::audited;
 use node::{HubError, Node};
 use procedures::OperationError;
 use runtime::observe::codes;

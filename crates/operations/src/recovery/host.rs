@@ -11,7 +11,7 @@ use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
 use engine::serving::{Group, Lineages};
 use node::Hub;
-use node::cluster::seal_files::SealFiles;
+use node::replicas::seal_files::SealFiles;
 use partition::messages::Unavailable;
 use procedures::OperationError;
 use procedures::recovery::RecoveryHost;

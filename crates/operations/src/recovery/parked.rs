@@ -7,7 +7,7 @@ use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::{Operation, ParkedId, ResolveParked};
 use futures_util::future::BoxFuture;
-use node::access::audit_event;
+use node::catalog::access::audit_event;
 use node::{Hub, Node};
 use procedures::OperationError;
 use runtime::observe::codes;

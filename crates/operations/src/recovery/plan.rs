@@ -13,9 +13,9 @@ use engine::catalog::{AdminOp, Command, HubView, NodeState, NodeView, RaiseEditi
 use engine::id::{LogId, NodeId, PartitionId};
 use engine::recovery::{Loss, Survivors};
 use futures_util::future::BoxFuture;
-use node::access::{audit_event, audited};
-use node::evidence::Collected;
-use node::layout::Layout;
+use node::catalog::access::{audit_event, audited};
+use node::catalog::layout::Layout;
+use node::replicas::evidence::Collected;
 use node::{HubError, Node};
 use procedures::OperationError;
 use procedures::recovery::archived;

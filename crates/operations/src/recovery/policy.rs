@@ -7,7 +7,7 @@ use engine::catalog::recovery::{DataLossHandler, RecoveryPolicy, SetRecoveryPoli
 use engine::catalog::{Command, HubView};
 use engine::limits::NAME_BYTES_MAX;
 use futures_util::future::BoxFuture;
-use node::access::audited;
+use node::catalog::access::audited;
 use node::{HubError, Node};
 use procedures::OperationError;
 use runtime::observe::codes;

@@ -7,7 +7,7 @@ use engine::id::NodeId;
 use engine::partition::command::Moment;
 use engine::partition::maintenance::Sequences;
 use engine::recovery::Loss;
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 
 use super::Plan;
 

@@ -11,7 +11,7 @@ use engine::catalog::{HubView, PlacementView};
 use engine::id::{NodeId, PartitionId};
 use engine::recovery::{Condition, Evidence};
 use node::Node;
-use node::evidence::Collected;
+use node::replicas::evidence::Collected;
 
 const EVIDENCE_WAIT: Duration = Duration::from_secs(3);
 

@@ -9,7 +9,7 @@ use engine::catalog::services::{ChangeService, ServiceAction};
 use engine::catalog::upgrade::{BeginUpgrade, Policy, UPGRADES_SINCE, Upgrade};
 use engine::catalog::{AdminOp, Command, Refusal};
 use futures_util::future::join_all;
-use node::access::audited;
+use node::catalog::access::audited;
 use node::{HubError, Node};
 use procedures::OperationError;
 use procedures::OperationError::Coded;

@@ -40,7 +40,7 @@ pub(crate) fn run(mut loaded: Loaded, global: &Global) -> Result<Exit, Failed> {
         return Ok(exit);
     }
     let data = loaded.config.node.data_dir.clone();
-    node::cluster::location::restore(&Platform::real().disk, &mut loaded)
+    node::lifecycle::location::restore(&Platform::real().disk, &mut loaded)
         .map_err(|refusal| cli::commands::cluster::failed(&data.display().to_string(), &refusal))?;
     install_log(&loaded, global)?;
     let Platform { disk, clock, .. } = Platform::real();

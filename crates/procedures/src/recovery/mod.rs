@@ -15,8 +15,8 @@ use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
 use engine::serving::{Group, Lineages};
 use futures_util::{StreamExt as _, stream};
-use node::access::audited;
-use node::cluster::seal_files::SealFiles;
+use node::catalog::access::audited;
+use node::replicas::seal_files::SealFiles;
 use partition::messages::Unavailable;
 use runtime::observe::codes;
 

@@ -15,7 +15,7 @@ use engine::catalog::recovery::{AdoptedTable, CursorReport, PartitionRecovery, R
 use engine::id::{HubId, Lineage, LogId, NodeId, PartitionId};
 use engine::serving::Group;
 use futures_util::future::try_join_all;
-use node::cluster::seal_files::SealFiles;
+use node::replicas::seal_files::SealFiles;
 use storage::tables::snapshot;
 
 use super::{RecoveryHost, blocked};

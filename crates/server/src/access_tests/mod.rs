@@ -19,7 +19,7 @@ use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use ingress::auth::UNAUTHENTICATED_MAX;
 use ingress::grpc::Rpc;
-use node::credentials::token_hash;
+use node::catalog::credentials::token_hash;
 use outlast_proto::durable_task as proto;
 use peers::identity::ca::{CertificateAuthority, new_key};
 use peers::identity::{ClusterId, host_of};

@@ -8,7 +8,7 @@ use engine::catalog::Mode;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
 use http_api::{Addresses, Filter, NodeApi};
-use node::layout::ReplicasWanted;
+use node::catalog::layout::ReplicasWanted;
 use node::testing::cluster::{Member, Net, TIMEOUT, begin, instance, start, three};
 use partition::replica::stale_reads::StaleReads;
 use runtime::observe::codes;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::catalog::{Lease, MoveReason};
 use engine::time::Timestamp;
-use node::cluster::leases::follow::{BUDGET_WINDOW, MOVES_MAX};
+use node::leases::follow::{BUDGET_WINDOW, MOVES_MAX};
 
 use crate::violation::{Violation, require};
 

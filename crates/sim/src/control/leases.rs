@@ -1,4 +1,4 @@
-//! Drives the app lease decisions of `node::cluster::leases`: informs replicas, moves leaders to the owner's
+//! Drives the app lease decisions of `node::leases`: informs replicas, moves leaders to the owner's
 //! site, and advances moves on the catalog leader.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +11,8 @@ use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::time::Timestamp;
 use node::cluster::leader_balance::BalanceInputs;
-use node::cluster::leases::sites::SiteView;
-use node::cluster::leases::steps::{self, HubFacts, Raised, Step};
+use node::leases::sites::SiteView;
+use node::leases::steps::{self, HubFacts, Raised, Step};
 use partition::dispatch::Owner;
 use partition::messages::{Event, Query, Request};
 use platform::clock::Clock as _;

@@ -37,7 +37,7 @@ use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::clocks::Clocks;
 use engine::serving::lease::Lease;
 use engine::serving::seed::Seed;
-use node::cluster::leases::steps::Watch;
+use node::leases::steps::Watch;
 use partition::messages::{Outcome, Query, QueryResult, Request, Settled};
 use storage::GroupKey;
 

@@ -13,7 +13,7 @@ use engine::catalog::{
 use engine::id::{NodeId, PartitionId};
 use engine::partition::command::RequestId;
 use engine::rows::WorkingSet;
-use node::cluster::leases::steps;
+use node::leases::steps;
 use partition::messages::{Outcome, Request, Settled};
 use replication::ReplicaId;
 

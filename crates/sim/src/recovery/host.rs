@@ -12,7 +12,7 @@ use engine::id::{Lineage, NodeId};
 use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
 use engine::serving::{Group, Lineages};
-use node::cluster::seal_files::SealFiles;
+use node::replicas::seal_files::SealFiles;
 use partition::messages::Unavailable;
 use partition::query;
 use procedures::recovery::RecoveryHost;

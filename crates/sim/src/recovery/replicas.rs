@@ -1,4 +1,4 @@
-//! Opens, seals and quarantines the replicas of one process, like `node::cluster::sealing`.
+//! Opens, seals and quarantines the replicas of one process, like `node::replicas::sealing`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use control::replicas::{ReplicaSpec, replica_nodes};
 use engine::catalog::{PlacementView, WITNESSES_FROM};
 use engine::id::{Lineage, PartitionId};
 use engine::recovery::{Condition, Evidence};
-use node::cluster::seal_files::SealFiles;
+use node::replicas::seal_files::SealFiles;
 use partition::messages::Event;
 use platform::fault::SimDisk;
 use replication::ReplicaId;

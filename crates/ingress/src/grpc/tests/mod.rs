@@ -84,7 +84,7 @@ impl Bench {
         let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
         let node = Node::start(config, platform, metrics, Place::of(gateway)).await.expect("the node starts");
         if node.is_one_of_several() {
-            node::background::spawn_member(&node, None);
+            node::lifecycle::background::spawn_member(&node, None);
         }
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

@@ -25,7 +25,7 @@ async fn wait_for_lease(hub: &Hub, is: impl Fn(&Lease) -> bool) -> Lease {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     let bench = Bench::new().await;
-    node::background::spawn_standalone(&bench.node);
+    node::lifecycle::background::spawn_standalone(&bench.node);
     let hub = bench.node.hub("default").await.expect("a hub");
     let mut unnamed = come(&bench, "").await.expect("no app is set");
     bench.start("a", "hello").await;

@@ -25,7 +25,7 @@ async fn hubs_are_isolated_and_can_be_recreated() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejected_recreation_leaves_the_hub_unchanged() {
     use engine::catalog::{ApplyPlan, Approve, Audited, Command, Lock, Reply, SetClusterSettings};
-    use node::access::audited;
+    use node::catalog::access::audited;
 
     let bench = Bench::new().await;
     let node = Arc::clone(&bench.node);

@@ -10,8 +10,8 @@ use platform::clock::Clock as _;
 
 use super::work::{ends, tick, work};
 use super::*;
-use crate::cluster::leases::preflight::takes_all;
-use crate::opening::CATALOG;
+use crate::leases::preflight::takes_all;
+use crate::replicas::opening::CATALOG;
 
 impl Member {
     /// Waits until a site owns the hub and no move is in progress.

@@ -3,7 +3,7 @@
 use replication::ReplicaId;
 
 use super::*;
-use crate::layout::Layout;
+use crate::catalog::layout::Layout;
 
 impl Member {
     /// Waits until every group has three voters, none of them on the lost node.

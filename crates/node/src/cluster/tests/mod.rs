@@ -28,7 +28,7 @@ use partition::messages::Unavailable;
 use replication::Membership;
 
 use super::reconciler::Driver;
-use crate::credentials::{Access, token_hash};
+use crate::catalog::credentials::{Access, token_hash};
 use crate::testing::cluster::*;
 use crate::{Hub, HubError, Node, StartError};
 

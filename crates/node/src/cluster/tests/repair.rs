@@ -11,10 +11,10 @@ use storage::{GroupKey, Recovered, Roster, Wal};
 
 use super::leader_balance::{end, three};
 use super::*;
-use crate::access::audit_event;
+use crate::catalog::access::audit_event;
+use crate::catalog::layout::VotersOf;
 use crate::doctor::{Finding, OverlayDisk, examine_on};
-use crate::layout::VotersOf;
-use crate::opening::{CATALOG, place_of};
+use crate::replicas::opening::{CATALOG, place_of};
 
 fn keys(member: &Member) -> BTreeSet<GroupKey> {
     member.node.registry.all().iter().map(|(replica_handle, _)| replica_handle.key).collect()

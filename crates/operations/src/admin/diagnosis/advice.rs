@@ -173,7 +173,7 @@ mod tests {
     use engine::catalog::placement::Absence;
     use engine::id::NodeId;
     use engine::recovery::{Evidence, Membership, Position};
-    use node::evidence::Collected;
+    use node::replicas::evidence::Collected;
     use node::testing::layout::layout;
 
     use super::*;

@@ -9,9 +9,9 @@ use engine::id::NodeId;
 use engine::recovery::{Condition, Evidence, Loss, Refusal, Role};
 use engine::serving::Group;
 use engine::time::Timestamp;
+use node::catalog::layout::Layout;
 use node::cluster::outages::Quorum;
-use node::evidence::Collected;
-use node::layout::Layout;
+use node::replicas::evidence::Collected;
 use runtime::observe::rfc3339;
 
 use super::{group_of, node_name};
@@ -117,7 +117,7 @@ fn state_of(evidence: &Evidence, checkpoint: Option<u64>) -> &'static str {
     let is_learner = evidence.memberships.last().is_some_and(|it| it.learners.contains(&evidence.replica));
     match evidence.role() {
         _ if evidence.sealed => "sealed",
-        _ if evidence.damage == node::evidence::PAUSED => "closed",
+        _ if evidence.damage == node::replicas::evidence::PAUSED => "closed",
         _ if matches!(evidence.condition(), Condition::Unusable | Condition::RowsDamaged) => "corrupt",
         Role::Stopped if checkpoint.is_some() => "halted",
         Role::Stopped => "closed",

@@ -13,7 +13,7 @@ use engine::catalog::{CreateHub, HubView, NodeState};
 use engine::partition::feed::Lifecycle;
 use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation};
 use engine::time::Timestamp;
-use node::layout::VotersOf;
+use node::catalog::layout::VotersOf;
 use node::{Hub, HubError};
 use partition::messages::Unavailable;
 use procedures::OperationError;

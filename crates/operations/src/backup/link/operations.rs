@@ -13,7 +13,7 @@ use engine::partition::maintenance::Operation;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HubError;
-use node::access::audit_event;
+use node::catalog::access::audit_event;
 use procedures::OperationError;
 use runtime::observe::codes;
 

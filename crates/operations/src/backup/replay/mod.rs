@@ -18,7 +18,7 @@ use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::Hub;
-use node::access::audit_event;
+use node::catalog::access::audit_event;
 use partition::messages::Unavailable;
 use procedures::OperationError;
 

@@ -8,7 +8,7 @@ use engine::catalog::{AdminOp, ApplyPlan, Audited, Command, SetClusterSettings};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HUB_DEFAULT;
-use node::access::audit_event;
+use node::catalog::access::audit_event;
 use procedures::OperationError;
 
 use super::{RestorePlan, Target};

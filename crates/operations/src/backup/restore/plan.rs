@@ -7,7 +7,7 @@ use engine::id::NodeId;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HubError;
-use node::layout::{Layout, ReplicasWanted};
+use node::catalog::layout::{Layout, ReplicasWanted};
 use procedures::OperationError;
 use runtime::observe::codes;
 

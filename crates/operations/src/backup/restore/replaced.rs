@@ -13,7 +13,7 @@ use engine::id::{HubId, NodeId, PartitionId};
 use engine::partition::maintenance::{Barrier, Operation};
 use engine::recovery::Survivors;
 use futures_util::future::join_all;
-use node::layout::Layout;
+use node::catalog::layout::Layout;
 use partition::messages::Unavailable;
 use platform::Disk;
 use procedures::OperationError;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use engine::catalog::services::{Definition, ServiceVersion};
 use engine::catalog::{CredentialView, Role};
-use node::credentials::{LocalCredential, TOKEN_PREFIX, token_hash};
+use node::catalog::credentials::{LocalCredential, TOKEN_PREFIX, token_hash};
 use partition::clock::timestamp;
 
 use super::shim::Launch;

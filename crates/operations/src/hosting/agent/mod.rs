@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use engine::catalog::services::Service;
 use node::Node;
-use node::credentials::Access;
+use node::catalog::credentials::Access;
 use runtime::tasks::DropGuard;
 
 pub use self::environment::{Endpoint, Endpoints};

@@ -1,0 +1,109 @@
+//! Changes a hub's limits, and refuses events and signals that exceed its workers' size limit.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use engine::catalog::{self, HubView, IdReuse, SetLimits};
+use engine::id::InstanceId;
+use engine::partition::command::Command;
+use partition::dispatch::{SizeCheck, WorkerCoverage};
+use partition::messages::Unavailable;
+use partition::query;
+use prost::Message as _;
+use runtime::config::IdReusePolicy;
+
+use crate::catalog::access::audited;
+use crate::hubs::to_its_end;
+use crate::{Hub, HubError, Node};
+
+/// Smaller requests are not checked, because the check costs a query.
+const CHECKED_BYTES_MIN: usize = 16 << 10;
+/// Room for the rest of the work item, and for a few more steps.
+const HEADROOM_BYTES: u64 = 16 << 10;
+/// An unavailable partition is left to the request itself, which may be queued.
+const CHECK_WITHIN: Duration = Duration::from_secs(2);
+
+/// The bytes that a request adds to its target's next work item.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Addition {
+    Event(u64),
+    Signal(u64),
+}
+
+impl Addition {
+    /// `None` for a command that needs no check.
+    pub(crate) fn of(command: &Command) -> Option<Self> {
+        let large = |bytes: usize| (bytes >= CHECKED_BYTES_MIN).then_some(bytes as u64);
+        if let Command::RaiseEvent(event) = command {
+            return large(event.input.as_ref()?.len()).map(Self::Event);
+        }
+        let Command::SignalEntity(signal) = command else { return None };
+        large(signal.event.encoded_len()).map(Self::Signal)
+    }
+}
+
+impl Hub {
+    /// Fails if the addition would make the target's work item too large for every known worker.
+    pub(crate) async fn check_deliverable(
+        &self,
+        target: &InstanceId,
+        addition: Addition,
+    ) -> Result<(), Unavailable> {
+        let size = Some(SizeCheck { target: target.as_str().to_owned(), ..SizeCheck::default() });
+        let query = query::Fitness(WorkerCoverage { size, ..WorkerCoverage::default() });
+        let answer =
+            tokio::time::timeout(CHECK_WITHIN, self.query(target.partition(self.partitions()), query));
+        let Ok(Ok(WorkerCoverage { size: Some(check), .. })) = answer.await else {
+            return Ok(());
+        };
+        let Some(stored) = check.stored.filter(|_| check.limit > 0) else { return Ok(()) };
+        let needed = match addition {
+            Addition::Event(bytes) if bytes + HEADROOM_BYTES <= check.streaming_limit => return Ok(()),
+            Addition::Event(bytes) | Addition::Signal(bytes) => stored.saturating_add(bytes + HEADROOM_BYTES),
+        };
+        if needed <= check.limit {
+            return Ok(());
+        }
+        let [bytes, bytes_max] =
+            [needed, check.limit].map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        Err(Unavailable::Undeliverable { bytes, bytes_max })
+    }
+}
+
+impl Node {
+    /// Changes a hub's limits. They apply on this node at once, and on others when they read the catalog.
+    pub async fn set_limits(self: &Arc<Self>, command: SetLimits, by: &str) -> Result<HubView, HubError> {
+        let (node, name) = (Arc::clone(self), command.hub.clone());
+        let command = audited(by, catalog::Command::SetLimits(command));
+        to_its_end(async move {
+            let (catalog::Reply::Done(view) | catalog::Reply::Unchanged(view)) =
+                node.catalog().change_hub(&name, command).await?
+            else {
+                return Err(Unavailable::Unknown.into());
+            };
+            node.apply_limits(&view);
+            Ok(view)
+        })
+        .await
+    }
+
+    /// The hub's own id reuse policy, or else this node's setting.
+    pub fn id_reuse_policy(&self, hub: &Hub) -> IdReusePolicy {
+        let (_, policy) = *hub.id_reuse.lock().unwrap_or_else(PoisonError::into_inner);
+        match policy {
+            IdReuse::Inherit => self.config.hubs.id_reuse_policy,
+            IdReuse::Reject => IdReusePolicy::Reject,
+            IdReuse::ReplaceFinished => IdReusePolicy::ReplaceFinished,
+        }
+    }
+
+    pub(crate) fn apply_limits(&self, view: &HubView) {
+        if let Some(hub) = self.hub_here(view.id).filter(|_| view.limits.version > 0) {
+            hub.dispatch().set_limits(&view.limits);
+            let mut id_reuse = hub.id_reuse.lock().unwrap_or_else(PoisonError::into_inner);
+            if view.limits.version > id_reuse.0 {
+                *id_reuse = (view.limits.version, view.limits.id_reuse());
+            }
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! Gathers the dispatch state of hubs and instances from all nodes, so that each gives the same diagnosis.
+//!
+//! Work queues exist only on partition leaders, and a rejected worker is known only to the node it called. The state
+//! of a node that does not answer in time is omitted.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::catalog::{Lease, LeaseChange, Party};
+use engine::id::{HubId, InstanceId, NodeId};
+use futures_util::future::join_all;
+use partition::clock::timestamp;
+use partition::dispatch::{AbandonedItem, ItemStatus, NeededKind, Queue, StandbyGaps, Whose};
+use peers::node_calls::{NodeCall, Service};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::leases::follow::{Hold, choose_standby};
+use crate::leases::preflight::sample_untaken;
+use crate::survey::Survey;
+use crate::{Hub, Node};
+
+/// The timeout of each round of questions. A status request has two rounds and two seconds.
+const ANSWER_WAIT: Duration = Duration::from_millis(700);
+/// Abandonments before work is reported. One or two are normal when a worker stops.
+const ABANDONED_MIN: u32 = 3;
+/// Names per hub, node and cause. Callers choose them, so they must be bounded.
+const NAMES_MAX: usize = 256;
+
+/// A site and an app.
+pub type SiteApp = (String, String);
+
+/// The workers of a hub, and its work that makes no progress.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct WorkReport {
+    /// The number of connected workers.
+    pub workers: Vec<(SiteApp, usize)>,
+    /// Recently rejected workers, and how long ago that was.
+    pub refused: Vec<(SiteApp, Duration)>,
+    /// Work that no worker of the owner accepts.
+    pub untaken: Vec<Queue>,
+    /// Work that workers abandon repeatedly.
+    pub abandoned: Vec<AbandonedItem>,
+    /// Orchestrations that standby sites lack.
+    pub gaps: StandbyGaps,
+}
+
+/// A hub's report, with what follows from its lease.
+#[derive(Debug)]
+pub struct HubDiagnosis {
+    /// The hub's id.
+    pub hub: HubId,
+    /// The hub's name.
+    pub name: String,
+    /// `None` until this node has read it.
+    pub lease: Option<Lease>,
+    /// The merged reports of all nodes.
+    pub report: WorkReport,
+    /// If work waits and the owner has no worker: the site that will take over, or why none will.
+    pub failover: Option<Result<String, Hold>>,
+}
+
+/// The reports of these hubs, in the same order.
+const HUBS: Survey<Vec<u32>, Vec<WorkReport>> = Survey {
+    call: NodeCall::json(Service::WorkReports),
+    answer: |node, hubs| {
+        let now = node.platform.clock.monotonic();
+        let open: BTreeMap<_, _> = node.open_hub_list().into_iter().map(|hub| (hub.id().0, hub)).collect();
+        hubs.iter()
+            .map(|id| open.get(id).map(|hub| WorkReport::local(hub, now)).unwrap_or_default())
+            .collect()
+    },
+};
+
+/// Work item statuses by instance id.
+pub type ItemStatuses = BTreeMap<String, Vec<ItemStatus>>;
+
+const INSTANCES: Survey<(u32, Vec<String>), ItemStatuses> = Survey {
+    call: NodeCall::json(Service::ItemStatuses),
+    answer: |node, (hub, ids)| {
+        node.open_hub_of(HubId(*hub)).map(|hub| local_items(&hub, ids)).unwrap_or_default()
+    },
+};
+
+/// Answers other nodes. Never returns.
+pub(crate) async fn serve(node: &Node) {
+    tokio::join!(HUBS.serve(node), INSTANCES.serve(node));
+}
+
+/// Keeps the first item in each situation, so that a fan-out does not inflate the answer.
+fn local_items(hub: &Hub, ids: &[String]) -> ItemStatuses {
+    let situation = |item: &ItemStatus| (item.kind, discriminant(&item.stage), item.given_back > 0);
+    let of_instance = |id: &String| {
+        let mut kept: Vec<ItemStatus> = Vec::new();
+        for item in hub.dispatch().standings(&InstanceId::parse(id).ok()?) {
+            if kept.iter().all(|other| situation(other) != situation(&item)) {
+                kept.push(item);
+            }
+        }
+        Some((id.clone(), kept))
+    };
+    ids.iter().filter_map(of_instance).collect()
+}
+
+/// Adds `more` to `all`, sorted by key, and combines entries with equal keys.
+fn merge_by<T, K: Ord>(all: &mut Vec<T>, more: Vec<T>, key: impl Fn(&T) -> K, combine: impl Fn(&mut T, &T)) {
+    let mut merged = BTreeMap::new();
+    for item in all.drain(..).chain(more) {
+        merged.entry(key(&item)).and_modify(|known| combine(known, &item)).or_insert(item);
+    }
+    all.extend(merged.into_values());
+}
+
+impl WorkReport {
+    fn local(hub: &Hub, now: Duration) -> Self {
+        let (dispatch, lease) = (hub.dispatch(), hub.lease().borrow().clone());
+        let (mut untaken, mut abandoned) = (dispatch.queues(), dispatch.abandoned_items(ABANDONED_MIN));
+        untaken.retain(|queue| !queue.taken);
+        untaken.sort_by_key(|queue| Reverse(queue.waiting));
+        untaken.truncate(NAMES_MAX);
+        abandoned.sort_by_key(|work| Reverse(work.items));
+        abandoned.truncate(NAMES_MAX);
+        Self {
+            workers: dispatch.parties().into_iter().collect(),
+            refused: hub.other_app_workers().lately(now),
+            untaken,
+            abandoned,
+            gaps: lease.map(|lease| dispatch.standby_gaps(&lease)).unwrap_or_default(),
+        }
+    }
+
+    fn merge(&mut self, other: Self) {
+        // Every partition leader sees all workers, so counts do not add up.
+        merge_by(&mut self.workers, other.workers, |it| it.0.clone(), |sum, it| sum.1 = sum.1.max(it.1));
+        merge_by(&mut self.refused, other.refused, |it| it.0.clone(), |sum, it| sum.1 = sum.1.min(it.1));
+        let queue = |it: &Queue| (it.kind, it.name.clone(), it.version.clone());
+        merge_by(&mut self.untaken, other.untaken, queue, |sum, it| sum.waiting += it.waiting);
+        let work = |it: &AbandonedItem| (it.kind, it.name.clone(), it.version.clone());
+        merge_by(&mut self.abandoned, other.abandoned, work, |sum, it| {
+            (sum.items, sum.most) = (sum.items + it.items, sum.most.max(it.most));
+        });
+        for (site, missing) in other.gaps {
+            self.gaps.entry(site).or_default().extend(missing);
+        }
+    }
+
+    /// The site and app of each group of connected workers.
+    pub fn parties(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.workers.iter().map(|((site, app), _)| (site.as_str(), app.as_str()))
+    }
+}
+
+/// The apps among these workers that receive work, each with one of its sites.
+pub fn working_apps<'a>(
+    lease: &Lease,
+    workers: impl Iterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<&'a str, &'a str> {
+    let owner = Whose::from(lease.party());
+    let working = workers.filter(|(site, app)| {
+        lease.is_every_sites() || owner.includes(site, app) || lease.runs_activities(site, app)
+    });
+    working.map(|(site, app)| (app, site)).collect()
+}
+
+impl Node {
+    /// The cluster-wide reports of these hubs, in the same order.
+    pub async fn work_reports(&self, hubs: &[Arc<Hub>]) -> Vec<WorkReport> {
+        let ids: Vec<u32> = hubs.iter().map(|hub| hub.id().0).collect();
+        let mut merged: Vec<_> = ids.iter().map(|_| WorkReport::default()).collect();
+        for reports in HUBS.ask_all(self, &ids, ANSWER_WAIT).await.into_values().flatten() {
+            merged.iter_mut().zip(reports).for_each(|(sum, report)| sum.merge(report));
+        }
+        merged
+    }
+
+    /// Diagnoses the work and workers of every open hub.
+    pub async fn diagnose_work(&self) -> Vec<HubDiagnosis> {
+        let hubs = self.open_hub_list();
+        let reports = self.work_reports(&hubs).await;
+        join_all(hubs.into_iter().zip(reports).map(|(hub, report)| self.diagnose_hub_work(hub, report))).await
+    }
+
+    async fn diagnose_hub_work(&self, hub: Arc<Hub>, mut report: WorkReport) -> HubDiagnosis {
+        let (lease, mut failover) = (hub.lease().borrow().clone(), None);
+        if let Some(lease) = &lease {
+            let mut gaps = std::mem::take(&mut report.gaps);
+            let sampled = timeout(ANSWER_WAIT, add_open_instances(&hub, lease, &mut gaps));
+            (failover, _) = tokio::join!(self.predict_failover(lease, &report), sampled);
+            report.gaps = gaps;
+        }
+        HubDiagnosis { hub: hub.id(), name: hub.name().to_owned(), lease, report, failover }
+    }
+
+    async fn predict_failover(&self, lease: &Lease, report: &WorkReport) -> Option<Result<String, Hold>> {
+        let owner = Whose::from(lease.party());
+        let has_worker = report.parties().any(|(site, app)| owner.includes(site, app));
+        if has_worker || report.untaken.is_empty() || lease.moving.is_some() {
+            return None;
+        }
+        let layout = self.catalog.cached();
+        let (sites, at) = (self.seen(&layout).eligible(), timestamp(self.clock().wall()));
+        let choose = |changes: &[LeaseChange]| {
+            choose_standby(lease, changes, report.parties(), &sites, at).map(str::to_owned)
+        };
+        if let Err(hold) = choose(&[]) {
+            return Some(Err(hold));
+        }
+        let (_, changes) =
+            timeout(ANSWER_WAIT, self.catalog.lease_and_changes(HubId(lease.hub))).await.ok()?.ok()?;
+        Some(choose(&changes))
+    }
+}
+
+/// An owner without filters declares nothing, so its open instances have to show what it runs.
+async fn add_open_instances(hub: &Hub, lease: &Lease, gaps: &mut StandbyGaps) {
+    for (site, missing) in gaps {
+        for work in sample_untaken(hub, Party { site, app: lease.standby_app().unwrap_or_default() }).await {
+            if work.kind() == NeededKind::Orchestration {
+                missing.insert((work.name, work.version));
+            }
+        }
+    }
+}
+
+impl Hub {
+    /// The status of these instances' work items, from their partitions' leaders.
+    pub async fn item_statuses(&self, instances: &[&InstanceId]) -> ItemStatuses {
+        let mut by_leader: BTreeMap<Option<NodeId>, Vec<String>> = BTreeMap::new();
+        for instance in instances {
+            let leader = self.route(instance.partition(self.partitions())).and_then(|route| route.is_at());
+            by_leader.entry(leader).or_default().push(instance.as_str().to_owned());
+        }
+        let requests = by_leader.into_iter().map(|(leader, ids)| async move {
+            let Some(leader) = leader else { return local_items(self, &ids) };
+            INSTANCES.ask(&self.gateway, leader, &(self.id.0, ids), ANSWER_WAIT).await.unwrap_or_default()
+        });
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,81 @@
+//! Refuses the callers of a hub that another cluster owns, or may own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use partition::link_gate::LinkGate;
+use partition::messages::Unavailable;
+
+use crate::{Hub, HubError, Node};
+
+/// How long a caller waits for the first read of the ownership record after a start or a promotion.
+const FIRST_READ_WAIT: Duration = Duration::from_secs(2);
+
+impl Hub {
+    /// Whether this node may serve the hub.
+    pub fn gate(&self) -> &LinkGate {
+        &self.links.gate
+    }
+}
+
+/// Returns the hub if its gate is open.
+pub(crate) async fn check_owned(hub: Arc<Hub>) -> Result<Arc<Hub>, HubError> {
+    let mut state = hub.gate().state();
+    if !hub.gate().is_open() {
+        let first_read =
+            async { state.wait_for(|it| it.record > 0 || it.config.link.is_none()).await.is_ok() };
+        let _late = tokio::time::timeout(FIRST_READ_WAIT, first_read).await;
+    }
+    if hub.gate().is_open() {
+        return Ok(hub);
+    }
+    let moved_to = state.borrow().moved_to.clone();
+    Err(match moved_to {
+        Some(owner) => HubError::Standby(hub.name.clone(), owner),
+        None => HubError::Unconfirmed(hub.name.clone()),
+    })
+}
+
+impl Node {
+    /// The error for a name that no hub has.
+    pub async fn missing_hub(&self, name: &str) -> HubError {
+        let links = match self.catalog.backups().await {
+            Ok(backups) => backups.links,
+            Err(error) => return error.into(),
+        };
+        match links.into_iter().find(|link| link.hub == name) {
+            Some(link) => HubError::Standby(link.hub, link.observed.owner_address),
+            None => HubError::NotFound(name.to_owned()),
+        }
+    }
+
+    /// The linked hub whose name differs from `name` only in case, unless a hub or link has exactly that name.
+    pub(crate) async fn respell_linked(&self, name: &str) -> Result<Option<String>, Unavailable> {
+        if self.is_one_of_several() && self.catalog.cached().cluster_settings.backup_generation == 0 {
+            return Ok(None);
+        }
+        let mut links = self.catalog.backups().await?.links;
+        links.retain(|link| link.hub.eq_ignore_ascii_case(name));
+        let [only] = &links[..] else { return Ok(None) };
+        let is_exact = only.hub == name || self.catalog.hubs().await?.iter().any(|hub| hub.name == name);
+        Ok((!is_exact).then(|| only.hub.clone()))
+    }
+
+    /// Whether this node accepts writes for a hub, judged without a request to any other.
+    pub fn serves_hub(&self, name: &str) -> bool {
+        let Some(hub) = self.open_hub_named(name) else { return false };
+        let is_frozen = |partition| {
+            hub.member(partition).is_ok_and(|member| member.local().is_some())
+                && hub.signals(partition).is_some_and(|signals| signals.borrow().is_frozen)
+        };
+        hub.gate().is_open() && !hub.partition_ids().any(is_frozen)
+    }
+
+    /// Wakes the hub's idle leaders and the workers that wait for it.
+    pub fn gate_moved(&self, hub: &Hub) {
+        for member in &hub.partitions {
+            drop(member.local().map(|address| address.visit(|_| ())));
+        }
+        self.hub_changes.send_modify(|count| *count += 1);
+    }
+}
