@@ -62,13 +62,9 @@ impl BackupService {
                 Some(id) => Box::pin(self.failover_cut(&selector.hub, id)).await?,
                 None => self.replay_start(selector).await?,
             };
-            if let Some(writer) = self
-                .node
-                .catalog()
-                .hubs()
-                .await?
-                .iter()
-                .find(|it| it.deleted.is_none() && it.backup.archive == archive.id)
+            let hubs = self.node.catalog().hubs().await?;
+            if let Some(writer) =
+                hubs.iter().find(|it| it.deleted.is_none() && it.backup.archive == archive.id)
             {
                 // If the upload fails, the receipt shows where the archive ends.
                 drop(Box::pin(self.create(&writer.name, Barrier::default())).await);
