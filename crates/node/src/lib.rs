@@ -96,7 +96,7 @@ pub struct Node {
     disk_budget: Arc<DiskBudget>,
     volatile: Arc<VolatileStorage>,
     /// The memory budget for payload uploads in flight.
-    uploads: uploads::UploadBudget,
+    uploads: hub::uploads::UploadBudget,
     queued: Arc<Queued>,
     pub faults: faults::InjectedFaults,
     /// The logs recovered from the WAL for groups that are not open yet.
@@ -269,8 +269,8 @@ impl Node {
         let options = log_writer::options(config.storage.segment_bytes, &*platform.entropy);
         // The log locks its directory: a second process stops here, before it touches anything else.
         let (mut log, mut recovered) =
-            start::open_log(&platform, &directory, options, place.gateway.agreed())?;
-        start::close_to_others(&*platform.disk, &directory);
+            lifecycle::start::open_log(&platform, &directory, options, place.gateway.agreed())?;
+        lifecycle::start::close_to_others(&*platform.disk, &directory);
         meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
         let ended = take_replaced(&mut recovered);
         let cache_bytes = config.storage.cache_bytes;
@@ -293,7 +293,7 @@ impl Node {
             stores: Mailbox::default(),
             threads: Mutex::new(Vec::new()),
             slots: AtomicU64::new(0),
-            working_set: Budget::new(cache_bytes - cache_bytes / opening::PAGES_PART),
+            working_set: Budget::new(cache_bytes - cache_bytes / replicas::opening::PAGES_PART),
             changes: Budget::new(config.storage.checkpoint_bytes),
             unarchived: Budget::new(config.backup.retained_bytes_max),
             backpressure: Backpressure::default(),
@@ -302,7 +302,7 @@ impl Node {
             recovered: Mutex::new(recovered.groups),
             catalog: Arc::new(catalog),
             tasks: Supervisor::new(Arc::clone(&platform.clock)),
-            uploads: uploads::UploadBudget::default(),
+            uploads: hub::uploads::UploadBudget::default(),
             queued: Arc::new(queued),
             faults: faults::InjectedFaults::default(),
             hubs: RwLock::default(),

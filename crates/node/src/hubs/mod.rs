@@ -13,7 +13,6 @@ use bytes::Bytes;
 use engine::catalog::placement::NotPlaced;
 use engine::catalog::{self, HubView, LeasePolicy, Lock, Mode, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
-use futures_util::FutureExt as _;
 use partition::core::Halt;
 use partition::dispatch::{self, Dispatch, OtherAppWorkers, TokenKey};
 use partition::executor::HubLinks;
