@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::catalog::AdminOp;
 use engine::id::EntityId;
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::StatusName;

@@ -1,6 +1,5 @@
 //! Quorum loss, recoveries and panics as health findings and status warnings.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Degraded, NodeStatus, OpenRecovery, Warning};

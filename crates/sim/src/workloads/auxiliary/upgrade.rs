@@ -70,7 +70,7 @@ impl World {
                 if matches!(command, Command::CompleteTurns(_)) {
                     self.marks.reach("turns shared an entry");
                 }
-                require(command.policy().since <= cluster_version, "EntriesAreKnown", || {
+                require(since(&command) <= cluster_version, "EntriesAreKnown", || {
                     format!("some node is of edition {cluster_version}, and {command:?} is written")
                 })?;
             }
