@@ -1,7 +1,5 @@
 //! The handler that identifies the caller.
 
-use std::sync::Arc;
-
 use api::{SCHEMA, Session};
 use axum::Json as JsonBody;
 use axum::extract::State;

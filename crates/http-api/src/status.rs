@@ -1,7 +1,6 @@
 //! Assembles a node's status within two seconds, even if other nodes are down.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::{LockSummary, NodeStatus, SCHEMA, Warning};

@@ -6,6 +6,7 @@
 use api::{AddReplicaQuery, Partition, RebuildReplicaQuery};
 use axum::Json as JsonBody;
 use axum::extract::State;
+use engine::catalog::AdminOp;
 use engine::catalog::{Command, PlaceReplicas, Reply};
 use node::catalog::access::audited;
 use node::catalog::layout::VotersOf;

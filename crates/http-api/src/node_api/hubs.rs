@@ -1,7 +1,6 @@
 //! Lists and changes hubs, and adds their counts, owner and workers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::{NewHub, Status};

@@ -3,7 +3,7 @@
 //! `engine::serving::fencing` has the proof. It relies on every node reporting the seed set that it has stored.
 
 use std::collections::BTreeSet;
-use std::sync::{PoisonError};
+use std::sync::PoisonError;
 
 use engine::catalog::{CATALOG, Command, FENCES_SINCE, Refusal, Reply};
 use engine::id::{NodeId, PartitionId};
