@@ -1,0 +1,240 @@
+using System.Collections.Concurrent;
+using DurableTask.Core;
+using DurableTask.Core.Entities;
+using DurableTask.Core.History;
+using Grpc.Core;
+using Microsoft.Extensions.Logging;
+using Outlast.DurableFunctions.Client;
+using Outlast.DurableFunctions.Transport;
+
+namespace Outlast.DurableFunctions.Dispatch;
+
+/// <summary>Feeds the dispatchers of DurableTask.Core from the work item stream, and sends back their results.</summary>
+internal sealed class OrchestrationService(HubConnection connection, ConcurrencyLimits limits, ILogger log) : IEntityOrchestrationService
+{
+    private readonly WorkItemStream stream = new(connection, limits, log);
+    private readonly WorkQueue<TaskOrchestrationWorkItem> orchestrations = new();
+    private readonly WorkQueue<TaskOrchestrationWorkItem> entities = new();
+    private readonly WorkQueue<TaskActivityWorkItem> activities = new();
+    private readonly ConcurrentDictionary<TaskOrchestrationWorkItem, OrchestrationTurn> runningTurns = new();
+    private CancellationTokenSource? stopping;
+    private Task background = Task.CompletedTask;
+
+    public ConcurrencyLimits Limits => limits;
+
+    public int TaskOrchestrationDispatcherCount => 1;
+
+    public int TaskActivityDispatcherCount => 1;
+
+    public int MaxConcurrentTaskOrchestrationWorkItems => limits.Orchestrations;
+
+    public int MaxConcurrentTaskActivityWorkItems => limits.Activities;
+
+    public BehaviorOnContinueAsNew EventBehaviourForContinueAsNew => BehaviorOnContinueAsNew.Carryover;
+
+    public EntityBackendQueries EntityBackendQueries { get; } = new EntityQueries(connection);
+
+    public EntityBackendProperties EntityBackendProperties { get; } = new()
+    {
+        EntityMessageReorderWindow = TimeSpan.Zero,
+        MaxConcurrentTaskEntityWorkItems = limits.Entities,
+        MaxEntityOperationBatchSize = limits.EntityBatchSize,
+        MaximumSignalDelayTime = OutlastProvider.LongestTimer,
+        SupportsImplicitEntityDeletion = true,
+    };
+
+    /// <summary>Does not wait for the server, so that the app's other functions start during an outage.</summary>
+    public Task StartAsync()
+    {
+        stopping = CancellationTokenSource.CreateLinkedTokenSource(connection.Closed);
+        background = Task.WhenAll(
+            stream.RunAsync(Receive, DropQueuedItems, stopping.Token),
+            new LeaseWatcher(connection, log).RunAsync(stopping.Token));
+        return Task.CompletedTask;
+    }
+
+    public Task StopAsync(bool isForced) => StopAsync();
+
+    public async Task StopAsync()
+    {
+        using var source = Interlocked.Exchange(ref stopping, null);
+        source?.Cancel();
+        await background;
+    }
+
+    /// <summary>Called at every start. Operators create hubs: a mistyped name must not yield one with default placement.</summary>
+    public Task CreateIfNotExistsAsync() => Task.CompletedTask;
+
+    public Task CreateAsync() => CreateAsync(recreateInstanceStore: false);
+
+    public Task CreateAsync(bool recreateInstanceStore) =>
+        connection.CallAsync((node, call) => node.Hub.CreateTaskHubAsync(new() { RecreateIfExists = recreateInstanceStore }, call));
+
+    public Task DeleteAsync(bool deleteInstanceStore) => DeleteAsync();
+
+    public Task DeleteAsync() => connection.CallAsync((node, call) => node.Hub.DeleteTaskHubAsync(new(), call));
+
+    /// <summary>The server delays an abandoned item, so the others need not wait.</summary>
+    public int GetDelayInSecondsAfterOnProcessException(Exception exception) => 0;
+
+    public int GetDelayInSecondsAfterOnFetchException(Exception exception) => 1;
+
+    /// <summary>Turns are never split, but no other call reveals the executions between a work item's first and last.</summary>
+    public bool IsMaxMessageCountExceeded(int currentMessageCount, OrchestrationRuntimeState runtimeState)
+    {
+        if (runtimeState.NewEvents is [.., ContinueAsNewEvent])
+        {
+            runningTurns.FirstOrDefault(turn => turn.Key.OrchestrationRuntimeState == runtimeState).Value?.RecordExecution(runtimeState);
+        }
+        return false;
+    }
+
+    public Task<TaskOrchestrationWorkItem> LockNextTaskOrchestrationWorkItemAsync(TimeSpan receiveTimeout, CancellationToken cancellationToken) =>
+        LockNextOrchestrationWorkItemAsync(receiveTimeout, cancellationToken);
+
+    public async Task<TaskOrchestrationWorkItem> LockNextOrchestrationWorkItemAsync(TimeSpan receiveTimeout, CancellationToken cancellationToken)
+    {
+        var item = await orchestrations.TakeAsync(cancellationToken);
+        if (item is OrchestrationTurn turn)
+        {
+            runningTurns[item] = turn;
+        }
+        return item!;
+    }
+
+    public Task<TaskOrchestrationWorkItem> LockNextEntityWorkItemAsync(TimeSpan receiveTimeout, CancellationToken cancellationToken) =>
+        entities.TakeAsync(cancellationToken)!;
+
+    public Task<TaskActivityWorkItem?> LockNextTaskActivityWorkItem(TimeSpan receiveTimeout, CancellationToken cancellationToken) =>
+        activities.TakeAsync(cancellationToken);
+
+    public Task RenewTaskOrchestrationWorkItemLockAsync(TaskOrchestrationWorkItem workItem) => Task.CompletedTask;
+
+    public Task<TaskActivityWorkItem> RenewTaskActivityWorkItemLockAsync(TaskActivityWorkItem workItem) => Task.FromResult(workItem);
+
+    public async Task CompleteTaskOrchestrationWorkItemAsync(
+        TaskOrchestrationWorkItem workItem,
+        OrchestrationRuntimeState newOrchestrationRuntimeState,
+        IList<TaskMessage> outboundMessages,
+        IList<TaskMessage> orchestratorMessages,
+        IList<TaskMessage> timerMessages,
+        TaskMessage continuedAsNewMessage,
+        OrchestrationState orchestrationState)
+    {
+        switch (workItem)
+        {
+            case OrchestrationTurn turn when turn.ToResponse(newOrchestrationRuntimeState, new(outboundMessages, orchestratorMessages)) is { } response:
+                await RespondAsync(turn.InstanceId, (node, call) => node.Hub.CompleteOrchestratorTaskAsync(response, call));
+                turn.IsAnswered = true;
+                break;
+            case EntityBatch { IsDeclined: false } batch:
+                var result = batch.ToResponse(newOrchestrationRuntimeState, orchestratorMessages);
+                await RespondAsync(batch.InstanceId, (node, call) => node.Hub.CompleteEntityTaskAsync(result, call));
+                batch.IsAnswered = true;
+                break;
+        }
+    }
+
+    /// <summary>Deferred until the release, because the dispatcher also completes an item whose version it has declined.</summary>
+    public Task AbandonTaskOrchestrationWorkItemAsync(TaskOrchestrationWorkItem workItem)
+    {
+        ((InstanceWorkItem)workItem).IsDeclined = true;
+        return Task.CompletedTask;
+    }
+
+    public Task ReleaseTaskOrchestrationWorkItemAsync(TaskOrchestrationWorkItem workItem)
+    {
+        runningTurns.TryRemove(workItem, out _);
+        return workItem switch
+        {
+            OrchestrationTurn { IsAnswered: false } turn => AbandonTurnAsync(turn.InstanceId, turn.CompletionToken),
+            EntityBatch { IsAnswered: false } batch => RespondAsync(
+                batch.InstanceId, (node, call) => node.Hub.AbandonTaskEntityWorkItemAsync(new() { CompletionToken = batch.CompletionToken }, call)),
+            _ => Task.CompletedTask,
+        };
+    }
+
+    public Task CompleteTaskActivityWorkItemAsync(TaskActivityWorkItem workItem, TaskMessage responseMessage)
+    {
+        var response = ((ActivityWorkItem)workItem).ToResponse(responseMessage.Event);
+        return RespondAsync(response.InstanceId, (node, call) => node.Hub.CompleteActivityTaskAsync(response, call));
+    }
+
+    public Task AbandonTaskActivityWorkItemAsync(TaskActivityWorkItem workItem)
+    {
+        var activity = (ActivityWorkItem)workItem;
+        return RespondAsync(
+            activity.InstanceId, (node, call) => node.Hub.AbandonTaskActivityWorkItemAsync(new() { CompletionToken = activity.CompletionToken }, call));
+    }
+
+    private void Receive(P.WorkItem item, CancellationToken session)
+    {
+        switch (item)
+        {
+            case { OrchestratorRequest: { } turn }:
+                // Not awaited, so that fetching a long history delays no other item.
+                _ = ReceiveTurnAsync(turn, item.CompletionToken, session);
+                break;
+            case { ActivityRequest: { } activity }:
+                activities.Add(new ActivityWorkItem(activity, item.CompletionToken));
+                break;
+            case { EntityRequestV2: { } batch }:
+                // Classic mode runs entities as orchestrations.
+                var queue = EntityBackendProperties.UseSeparateQueueForEntityWorkItems ? entities : orchestrations;
+                queue.Add(new EntityBatch(batch, item.CompletionToken));
+                break;
+        }
+    }
+
+    private async Task ReceiveTurnAsync(P.OrchestratorRequest request, string completionToken, CancellationToken session)
+    {
+        try
+        {
+            IEnumerable<P.HistoryEvent> past = request.RequiresHistoryStreaming
+                ? await connection.ReadHistoryAsync(new() { InstanceId = request.InstanceId, ExecutionId = request.ExecutionId, ForWorkItemProcessing = true }, session)
+                : request.PastEvents;
+            orchestrations.Add(new OrchestrationTurn(request, past, completionToken));
+        }
+        catch (Exception error)
+        {
+            if (!session.IsCancellationRequested)
+            {
+                log.WorkItemDropped(LogLevel.Warning, request.InstanceId, error.Message);
+                await AbandonTurnAsync(request.InstanceId, completionToken);
+            }
+        }
+    }
+
+    /// <summary>The server reassigns the items of a closed stream.</summary>
+    private void DropQueuedItems()
+    {
+        orchestrations.Clear();
+        entities.Clear();
+        activities.Clear();
+    }
+
+    private Task AbandonTurnAsync(string instanceId, string completionToken) =>
+        RespondAsync(instanceId, (node, call) => node.Hub.AbandonTaskOrchestratorWorkItemAsync(new() { CompletionToken = completionToken }, call));
+
+    private async Task RespondAsync<T>(string instanceId, Func<NodeChannel, CallOptions, AsyncUnaryCall<T>> send)
+    {
+        try
+        {
+            await connection.CallAsync(send);
+        }
+        catch (Exception) when (connection.Closed.IsCancellationRequested)
+        {
+            // The host has stopped, and its items were reassigned.
+        }
+        catch (Exception error) when (error.InnerException is RpcException cause)
+        {
+            // Stale items are routine after a termination, an election or a lease change.
+            log.WorkItemDropped(cause.StatusCode == StatusCode.NotFound ? LogLevel.Debug : LogLevel.Warning, instanceId, error.Message);
+            if (cause.Code() is null)
+            {
+                // The response may never have arrived, in which case the item is still assigned to this stream.
+                stream.Reset();
+            }
+        }
+    }
+}
