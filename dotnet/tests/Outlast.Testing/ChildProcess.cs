@@ -33,6 +33,8 @@ public sealed class ChildProcess : IDisposable
         process.BeginErrorReadLine();
     }
 
+    public event Action<string>? LineReceived;
+
     public int Id => process.Id;
 
     public StreamWriter Input => process.StandardInput;
@@ -84,6 +86,7 @@ public sealed class ChildProcess : IDisposable
         if (text is not null)
         {
             lines.Enqueue((isError, text));
+            LineReceived?.Invoke(text);
         }
     }
 }
