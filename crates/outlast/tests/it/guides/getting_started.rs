@@ -49,7 +49,7 @@ fn the_first_cluster_has_a_named_owner_and_survives_a_node_loss() {
 
 #[test]
 fn the_ported_function_app_serves_a_durable_functions_caller() {
-    Reader::new().follow("docs/guides/from-durable-functions.md", |reader| {
+    Reader::new().follow("docs/guides/port-a-function-app.md", |reader| {
         reader.section("Port the app");
         reader.section("Call it over HTTP");
         assert_eq!(output(reader.server(DEV), "default", "expense-1"), "paid 120, approved by finance");
