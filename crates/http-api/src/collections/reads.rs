@@ -147,7 +147,7 @@ async fn list_collections(
     let hub = Box::pin(open_hub(app, hub, Action::Read)).await?;
     let scan = ItemScan { kind: kind.into(), ..ItemScan::default() };
     let read = read_page(&hub, None, Selection::Collections, scan, query);
-    let (page, as_of): (Page, Option<AsOf>) = mode.read(&app, Box::pin(read)).await?;
+    let (page, as_of): (Page, Option<AsOf>) = mode.read(app, Box::pin(read)).await?;
     Ok(CollectionList { schema: SCHEMA, collections: page.collections, next: page.next, as_of })
 }
 
@@ -169,7 +169,7 @@ async fn list_items(
         ..ItemScan::default()
     };
     let read = read_page(&hub, only, Selection::Items, scan, PageQuery { limit, cursor });
-    let (page, as_of): (Page, Option<AsOf>) = mode.read(&app, Box::pin(read)).await?;
+    let (page, as_of): (Page, Option<AsOf>) = mode.read(app, Box::pin(read)).await?;
     Ok(CollectionItemList { schema: SCHEMA, items: page.items, next: page.next, as_of })
 }
 

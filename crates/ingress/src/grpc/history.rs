@@ -37,11 +37,12 @@ const EVENTS: u32 = 1;
 /// Opens the stream. An unknown instance fails before streaming starts.
 pub(super) async fn stream(call: Call, request: proto::StreamInstanceHistoryRequest) -> Result<Body, Status> {
     let instance = call.instance(&request.instance_id)?;
+    let for_dotnet_worker = call.needs_dotnet_history()? && request.for_work_item_processing;
     let reader = Reader {
         hub: call.hub().await?,
         execution: request.execution_id.filter(|execution| !execution.is_empty()),
         for_worker: request.for_work_item_processing,
-        for_dotnet_worker: call.needs_dotnet_history()? && request.for_work_item_processing,
+        translate: if for_dotnet_worker { dotnet::chunk } else { std::convert::identity },
         instance,
         call,
     };
@@ -67,7 +68,8 @@ struct Reader {
     /// The execution to read; `None` for the current one.
     execution: Option<String>,
     for_worker: bool,
-    for_dotnet_worker: bool,
+    /// Rewrites a chunk into the dialect of the caller.
+    translate: fn(Bytes) -> Bytes,
 }
 
 impl Reader {
@@ -98,7 +100,7 @@ impl Reader {
     fn framed(&self, chunks: Vec<Bytes>) -> Bytes {
         let mut framed = Vec::new();
         for chunk in chunks {
-            let chunk = if self.for_dotnet_worker { dotnet::chunk(chunk) } else { chunk };
+            let chunk = (self.translate)(chunk);
             unary::put_prefix(chunk.len(), &mut framed);
             framed.put_slice(&chunk);
         }

@@ -51,7 +51,11 @@ mod tests {
         until(async || node.catalog().has_edition(BACKUP_SINCE).await == Ok(true)).await;
         let mut join = JoinLink::default();
         join.config.cluster = "east".to_owned();
-        let join = ChangeLink { hub: "retired".to_owned(), step: Some(LinkStep::Join(join)) };
+        let join = ChangeLink {
+            hub: "retired".to_owned(),
+            step: Some(LinkStep::Join(join)),
+            ..ChangeLink::default()
+        };
         node.catalog().propose(Command::ChangeLink(join)).await.unwrap();
         until(async || node.respell_hub("Retired").await.is_ok_and(|it| it.is_some())).await;
 

@@ -90,6 +90,7 @@ fn hub() -> HubView {
         limits: Default::default(),
         recovery: None,
         volatile: true,
+        drill: 0,
         backup: BackupConfig { generation: 3, ..Default::default() },
         origin: Some(Origin { lineage: 2, ..Default::default() }),
         id: HubId(3),
