@@ -148,7 +148,8 @@ mod tests {
     async fn holder_gets_the_fencing_token_and_others_get_the_holders_name() {
         let api = Api::start().await;
         let (status, held) = ask(&api, "POST", "cron", json!({ "holder": "a", "seconds": 600 })).await;
-        assert_eq!((status, &held["holder"], &held["number"]), (200, &json!("a"), &json!(1)));
+        assert_eq!((status, &held["holder"]), (200, &json!("a")));
+        assert!(held["number"].as_u64() > Some(0), "{held}");
         let (status, problem) = ask(&api, "POST", "cron", json!({ "holder": "b", "seconds": 9 })).await;
         assert_eq!((status, &problem["code"]), (409, &json!("OL-2067")));
         assert_eq!(

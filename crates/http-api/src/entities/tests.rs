@@ -37,7 +37,7 @@ async fn entities_are_listed_shown_signalled_and_resumed() {
     );
     assert_eq!(api.get(&at("/@counter@a")).await.json()["backlog"], 0, "the signal is not due");
     api.post(&at("/@counter@d/signals/add"), json!(1.50)).await;
-    let batch = format!("{:?}", worker::take(&*api.hub("orders").await, "@counter@d", 1).await);
+    let (_, batch) = worker::take(&*api.hub("orders").await, "@counter@d", 1).await.remove(0);
     assert!(batch.contains(r#"operation: "add""#) && batch.contains(r#""1.5""#), "{batch}");
     assert!(
         !batch.contains(r#"request_id: """#),

@@ -200,7 +200,7 @@ async fn a_signal_is_part_of_its_requests_trace() {
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let api = Api::start().await;
     api.send(parsed("POST /entities/Counter/a?op=add", &[format!("traceparent: {PARENT}").as_str()])).await;
-    let batch = format!("{:?}", worker::take(&*api.hub("default").await, "@counter@a", 1).await);
+    let (_, batch) = worker::take(&*api.hub("default").await, "@counter@a", 1).await.remove(0);
     assert!(batch.contains(PARENT), "{batch}");
 }
 

@@ -368,8 +368,9 @@ async fn policy_settings_for_workers_gates_and_failure_timeout_round_trip() {
     for site in ["west", "north"] {
         ask(&api, "POST", path, json!({ "grant": { "site": site } })).await;
     }
-    let back = json!({ "stable_seconds": 60, "times_a_day": 1, "ask": "https://probe.example/", "approved_first": true });
-    let body = json!({ "revoke": { "site": "north" }, "silence_max": "5s", "fail_back": back });
+    let back = json!({ "stable_seconds": 60, "times_a_day": 1, "ask": "https://localhost/", "approved_first": true });
+    let body =
+        json!({ "revoke": { "site": "north" }, "preferred": "west", "silence_max": "5s", "fail_back": back });
     let (_, lease) = ask(&api, "POST", path, body).await;
     assert_eq!((&lease["grants"], &lease["silence_ms"]), (&json!([{ "site": "west" }]), &json!(5_000)));
     assert_eq!(lease["fail_back"], back);

@@ -92,7 +92,7 @@ async fn bad_requests_get_distinct_errors() {
         (api.post(start, json!({"name": "Order", "tags": {"": "1"}})).await, 422, "OL-2015"),
         (api.post(start, json!({"name": "Order", "start_at": "soon"})).await, 400, "OL-2023"),
         (body("application/json", large).await, 413, "OL-2020"),
-        (body("application/json", "x".repeat(13 << 20)).await, 413, "OL-2020"),
+        (body("application/json", "x".repeat(api.app.http.body_bytes_max + 1)).await, 413, "OL-2020"),
         (api.get(&format!("{start}?limit=0")).await, 400, "OL-2023"),
         (api.get(&format!("{start}?status=runing")).await, 400, "OL-2023"),
         (api.get(&format!("{start}?page=2")).await, 400, "OL-2023"),

@@ -87,16 +87,19 @@ pub(crate) async fn turn(hub: &Hub, id: &str, actions: Vec<ActionKind>) {
     apply(hub, id, Command::CompleteOrchestrationTurn(turn)).await;
 }
 
-/// Connects a worker until it has received `count` activities or entity batches of an instance or entity.
-pub(crate) async fn take(hub: &Hub, id: &str, count: usize) -> Vec<(Token, WorkItem)> {
-    let mut items = hub.connect(Worker::of_all(PerKind { turns: 20, activities: 20, batches: 20 }, "west"));
+/// Connects a worker until it has received `count` activities or entity batches of an instance or entity. Each
+/// comes as text, both decoded and raw, because decoding drops the fields that only Outlast knows.
+pub(crate) async fn take(hub: &Hub, id: &str, count: usize) -> Vec<(Token, String)> {
+    // Without a lease controller, the partitions never learn the site of their owner.
+    let mut items = hub.connect(Worker::of_all(PerKind { turns: 20, activities: 20, batches: 20 }, ""));
     let mut taken = Vec::new();
     while taken.len() < count {
         let item = tokio::time::timeout(TIMEOUT, poll_fn(|context| items.poll_next(context))).await.unwrap();
-        let item = WorkItem::decode(item.unwrap()).unwrap();
+        let raw = item.unwrap();
+        let item = WorkItem::decode(raw.clone()).unwrap();
         let token = hub.dispatch().token(&item.completion_token).unwrap();
         if token.instance.as_str() == id && !matches!(token.task, Task::Turn { .. }) {
-            taken.push((token, item));
+            taken.push((token, format!("{item:?} {}", String::from_utf8_lossy(&raw))));
         }
     }
     taken
