@@ -67,10 +67,10 @@ impl Api {
         Self { app, node: Arc::clone(node), router, _running: None }
     }
 
-    async fn without_hubs() -> Self {
+    async fn without_hubs(site: &str) -> Self {
         let loader = Loader::new(Profile::Dev)
             .flag("test", "node.data_dir", "/data")
-            .flag("test", "location.site", "west")
+            .flag("test", "location.site", site)
             .flag("test", "storage.segment_bytes", "1MiB")
             .flag("test", "hubs.partitions", "1")
             .flag("test", "runner.threads", "1");
@@ -83,21 +83,20 @@ impl Api {
             calm: || {},
         };
         let metrics = Arc::new(Metrics::new("test", Duration::ZERO));
-        let node =
-            Box::pin(Node::start(loader.load().unwrap().config, platform, metrics, Place::alone("west")))
-                .await
-                .unwrap();
+        let config = loader.load().unwrap().config;
+        let place = Place::alone(&config.location.site);
+        let node = Box::pin(Node::start(config, platform, metrics, place)).await.unwrap();
         Self { _running: Some(Running(Arc::clone(&node))), ..Self::of(&node, node.clock()) }
     }
 
-    /// A single node at the site `west`, with the empty hub `orders`.
+    /// A single node with the empty hub `orders`.
     pub(crate) async fn start() -> Self {
         Self::with(&[]).await
     }
 
     /// Like [`Self::start`], with instances in `orders`.
     pub(crate) async fn with(instances: &[(&str, Status)]) -> Self {
-        let api = Self::without_hubs().await;
+        let api = Self::without_hubs("none").await;
         let hub = api.hub("orders").await;
         for (id, status) in instances {
             worker::create(&hub, id, *status).await;
@@ -108,7 +107,7 @@ impl Api {
     /// The node `n1` at `west`, whose catalog also lists `n2` at `east` and `n3` at `north`. Those two never start.
     /// Partition 0 of `orders` is placed on all three, and partition 1 on `n1`.
     pub(crate) async fn with_three_nodes() -> Self {
-        let api = Self::without_hubs().await;
+        let api = Self::without_hubs("west").await;
         let register = |number: u8, site: &str, zone: &str| {
             api.commit(catalog::Command::RegisterNode(RegisterNode {
                 name: format!("n{number}"),

@@ -90,7 +90,6 @@ pub(crate) async fn turn(hub: &Hub, id: &str, actions: Vec<ActionKind>) {
 /// Connects a worker until it has received `count` activities or entity batches of an instance or entity. Each
 /// comes as text, both decoded and raw, because decoding drops the fields that only Outlast knows.
 pub(crate) async fn take(hub: &Hub, id: &str, count: usize) -> Vec<(Token, String)> {
-    // Without a lease controller, the partitions never learn the site of their owner.
     let mut items = hub.connect(Worker::of_all(PerKind { turns: 20, activities: 20, batches: 20 }, ""));
     let mut taken = Vec::new();
     while taken.len() < count {
