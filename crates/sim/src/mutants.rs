@@ -70,7 +70,7 @@ pub fn all() -> Vec<Mutant> {
 const FOUND_BY: &[(&str, u64)] = &[
     ("pins-ignored", 9),
     ("unarchived-entries-compacted", 32),
-    ("snapshot-before-gap-used", 49),
+    ("snapshot-before-gap-used", 75),
     ("mailbox-reordered", 16),
     ("leader-replaced-by-way-of-four", 167),
     ("silent-voter-waits-for-all", 55),
