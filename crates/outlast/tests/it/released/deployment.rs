@@ -9,7 +9,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outlast::net::Net;
+use cli::net::Net;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
