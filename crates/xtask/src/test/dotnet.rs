@@ -29,7 +29,11 @@ pub(super) fn run(tally: &mut Tally) -> Result<()> {
         return Ok(());
     }
     dotnet("build")?.args(&["--no-restore"]).succeed()?;
-    tally.check("dotnet format", dotnet("format")?.args(&["--no-restore", "--verify-no-changes"]).succeed());
+    // The build has run the analyzers.
+    tally.check(
+        "dotnet format",
+        dotnet("format")?.args(&["whitespace", "--no-restore", "--verify-no-changes"]).succeed(),
+    );
     // One project at a time, because each runs its own tests in parallel.
     let tests = dotnet("test")?
         .args(&["--no-build", "-maxCpuCount:1"])
