@@ -67,14 +67,20 @@ async fn node_without_a_quorum_is_unready_and_lists_its_cached_layout() {
         list["nodes"].is_array() && list["heard_at"].is_null()
     })
     .await;
+    let orders = last.hub().await.id();
+    last.node.catalog().watch().wait_for(|it| it.placements.iter().any(|it| it.hub == orders)).await;
     for member in members {
         member.end(&net).await;
     }
     last.serves(false).await;
-    assert_eq!(api.get("/readyz").await.code().as_deref(), Some("OL-4009"));
+    until(async || api.get("/readyz").await.code().as_deref() == Some("OL-4009")).await;
     for (path, items) in [("/api/v1/nodes", "nodes"), ("/api/v1/hubs/orders/partitions", "partitions")] {
-        let list = api.get(path).await.json();
-        assert!(list["heard_at"].is_string() && list[items][0].is_object(), "{list}");
+        // The node may lead the catalog for a moment longer than its lease lasts.
+        until(async || {
+            let list = api.get(path).await.json();
+            list["heard_at"].is_string() && list[items][0].is_object()
+        })
+        .await;
     }
     last.end(&net).await;
     net.cable.unplug();

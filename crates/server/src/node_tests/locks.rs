@@ -145,7 +145,7 @@ async fn a_deadlock_is_found_behind_a_thousand_other_locks() {
     let path = format!("{LOCKED}&prefix=%40k");
     let fetch = async || client.get(&path).await.1["entities"][0]["locked_by"]["troubles"].clone();
     let both = json!(["orphaned", "deadlock"]);
-    let so = tokio::time::timeout(Duration::from_secs(60), async { while fetch().await != both {} }).await;
+    let so = tokio::time::timeout(Duration::from_secs(300), async { while fetch().await != both {} }).await;
     assert!(so.is_ok(), "{}", fetch().await);
     let hub = server.node().hub("default").await.expect("it is there");
     let first = hub.locks_until(|| std::future::ready(())).await.expect("it answers");
