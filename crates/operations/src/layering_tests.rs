@@ -71,6 +71,6 @@ fn a_cycle_is_found_in_code_but_not_in_comments_or_tests() {
         let sources = [("a", "use crate::{a, b::B};"), ("b", "super::c::run()"), ("c", c)];
         shortest_cycle(&sources.map(|(name, source)| (name.to_owned(), imports(source, 1))).into())
     };
-    assert_eq!(cycle("use server::a::A;").as_deref(), Some("a -> b -> c -> a"));
-    assert_eq!(cycle("// server::a\nmod tests {\nuse server::a;\n}"), None);
+    assert_eq!(cycle("use crate::a::A;").as_deref(), Some("a -> b -> c -> a"));
+    assert_eq!(cycle("// crate::a\nmod tests {\nuse crate::a;\n}"), None);
 }

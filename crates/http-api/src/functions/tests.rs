@@ -57,6 +57,7 @@ async fn send_with_worker(api: &Api, request: http::Request<Body>) -> Reached {
     let finish = |status: Status| worker::finish(&hub, status.as_str(), status);
     let work = async { tokio::join!(finish(Status::Completed), finish(Status::Failed)) };
     tokio::select! {
+        biased;
         response = api.send(request) => response,
         _ = Box::pin(work) => panic!("one request restarted both"),
     }

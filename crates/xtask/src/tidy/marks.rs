@@ -30,8 +30,8 @@ pub(super) fn check_marks(repository: &Repository) -> Vec<String> {
 pub(super) fn check_seeded(repository: &Repository) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in repository.ending("/mutants.rs").filter(|(path, _)| path.contains("/src/")) {
-        let package = path.split("/src/").next().unwrap_or_default();
-        let beside = |other: &str| other.starts_with(package) && other.contains("/src/") && other != path;
+        // A crate may use the seeded bugs of one below it.
+        let beside = |other: &str| other.contains("/src/") && other != path;
         let code: String =
             repository.rust().filter(|(other, _)| beside(other)).map(|(_, text)| text).collect();
         let missing =

@@ -30,6 +30,10 @@ const EXEMPT: &[(&str, &str, &str)] = &[
     ("crates/runtime/src/observe/codes/request.rs", "workflow", "an error for Dapr's users"),
     ("crates/outlast/examples/bench/python/temporal.py", "workflow", "Temporal's API"),
     ("crates/outlast/examples/bench/compare/temporal.rs", "journal", "a SQLite pragma"),
+    ("crates/http-api/src/leases/tests.rs", "primary", "Azure's makeprimary"),
+    ("crates/ingress/src/grpc/", "primary", "Azure's makeprimary"),
+    ("crates/server/src/access_tests/app_lease.rs", "primary", "Azure's makeprimary"),
+    ("crates/server/src/suites/access_page.rs", "primary", "Azure's makeprimary"),
     ("crates/outlast/tests/stores/", "*", "names of third-party packages"),
 ];
 
