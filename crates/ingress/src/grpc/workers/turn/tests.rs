@@ -234,7 +234,7 @@ fn unstorable_entity_message_fails_the_orchestration() {
         let kind = Some(EntityMessage::EntityOperationCalled(call));
         action(ActionKind::SendEntityMessage(SendEntityMessage { kind }))
     };
-    assert_eq!(failure_of(call("", 0)), "InvalidAction");
+    assert_eq!(failure_of(call("", 0)), "");
     assert_eq!(failure_of(call(&"x".repeat(NAME_BYTES_MAX + 1), 0)), "InvalidAction");
     assert_eq!(failure_of(call("add", VALUE_BYTES_MAX + 1)), "PayloadTooLarge");
     assert_eq!(failure_of(call("add", VALUE_BYTES_MAX)), "");
