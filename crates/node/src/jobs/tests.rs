@@ -1,5 +1,6 @@
 //! Tests the job driver on clusters in one process.
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -80,14 +81,18 @@ async fn leader_job_moves_with_the_catalog_leadership() {
     let members = three(&net).await;
     let observed: Vec<_> =
         members.iter().map(|it| count_hubs(JobSpec::on_leader("count"), &it.node)).collect();
-    for leader in [1, 2] {
-        until(async || {
-            let catalog = (engine::catalog::CATALOG, engine::id::PartitionId(0));
-            members[0].node.move_leader(catalog, members[leader].id).await;
-            (0..3).filter(|index| observed[*index].hubs().is_some()).eq([leader])
-        })
-        .await;
-    }
+    let mut leaders = BTreeSet::new();
+    until(async || {
+        let running: Vec<usize> = (0..3).filter(|index| observed[*index].hubs().is_some()).collect();
+        if let [only] = running[..]
+            && members[only].node.catalog().is_leader()
+        {
+            leaders.insert(only);
+            members[only].node.hand_over().await;
+        }
+        leaders.len() > 1
+    })
+    .await;
     for member in members {
         member.end(&net).await;
     }

@@ -105,7 +105,7 @@ mod tests {
             thread.join().expect("this is never reached");
         }
         let mut child = Command::new(std::env::current_exe().expect("this program"));
-        child.args(["--exact", "node::threads::tests::a_thread_that_panics_ends_the_process"]);
+        child.args(["--exact", "lifecycle::threads::tests::a_thread_that_panics_ends_the_process"]);
         let ended = child.env(IS_CHILD, "").output().expect("it runs").status;
         assert_eq!(ended.signal(), Some(6), "{ended}");
     }

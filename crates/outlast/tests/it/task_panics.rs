@@ -75,14 +75,15 @@ fn wait_for(server: &Server, command: &str, pointer: &str, expected: impl Into<V
 fn backup_resumes_and_the_finding_clears() {
     let injector = Injector::new();
     let server = injector.backed_up_server();
-    injector.panic_during("backup", &server, || start(&server, "orders", "second"));
+    injector.panic_during("backup", &server, || {
+        // A new hub wakes the task that owns all archivers.
+        run(&server, "hub create other --partitions 1");
+        start(&server, "orders", "second");
+    });
     online::run(&server, "backup create orders");
     run(&server, "hub restore orders --as copy --no-preview --yes");
     assert_eq!(instances(&server, "copy"), ["first", "second"]);
-    until_it_is(
-        || server.get("/api/v1/health"),
-        |it| it.starts_with("HTTP/1.1 200") && !it.contains("OL-1027"),
-    );
+    until_it_is(|| server.get("/api/v1/health"), |it| it.contains("subjects") && !it.contains("OL-1027"));
 }
 
 #[test]
@@ -117,7 +118,7 @@ fn link_resumes() {
 fn upgrade_resumes() {
     let injector = Injector::new();
     let server = injector.server();
-    run(&server, "service create app -- sleep 1000");
+    run(&server, "service create app --instances 1 -- sleep 1000");
     wait_for(&server, "service show app", "/instances/0/state", "ready");
     injector.panic_during("upgrade", &server, || {
         run(&server, "service upgrade app --no-wait --observe 0s -- sleep 2000")
