@@ -113,9 +113,12 @@ impl State<'_> {
         if self.cluster_settings().edition() < PERSONAL_SINCE {
             return Ok(());
         }
+        self.forget_approvals(|row| row.by == name || row.approved_by == name)
+    }
+
+    pub(super) fn forget_approvals(&mut self, is_void: impl Fn(&Approval) -> bool) -> Loaded<()> {
         for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::table(rows::APPROVAL), usize::MAX))? {
-            let row: Approval = decode(&bytes);
-            if row.by == name || row.approved_by == name {
+            if is_void(&decode(&bytes)) {
                 self.tx.remove(key)?;
             }
         }

@@ -153,7 +153,9 @@ impl fmt::Display for Refusal {
                 "the cluster is locked: task hubs and nodes can be changed only by applying a plan"
             }
             Self::PlanOutdated => "the cluster has changed since the plan was made",
-            Self::NeedsApproval => "a second person must approve this operation; approval has been requested",
+            Self::NeedsApproval => {
+                "a second person must approve this operation; a request is filed unless too many are pending"
+            }
             Self::ApprovedBySelf => "the requester cannot approve their own operation",
             Self::ReportInvalid => {
                 "source and property must be 1 to 64 letters, digits, '-', '_' or '.', the description one \

@@ -246,3 +246,18 @@ fn reference_page_is_fresh() {
     let is_fresh = std::fs::read_to_string(path).is_ok_and(|found| found == page);
     assert!(is_fresh, "{path} is stale: run `UPDATE_DOCS=1 cargo test -p outlast-engine fresh`");
 }
+
+#[test]
+fn an_approval_ends_with_its_hub() {
+    let mut catalog = Catalog::guarded(6, APPROVAL);
+    let delete = || Command::DeleteHub(DeleteHub { name: "orders".to_owned() });
+    let remove = || Command::RemoveHub(RemoveHub { name: "orders".to_owned() });
+    assert_eq!(catalog.by_ann(delete()), None);
+    assert_eq!(catalog.by_ann(remove()), Some(Refusal::NeedsApproval));
+    assert_eq!(catalog.by_bob(remove()), Some(Refusal::NeedsApproval));
+    catalog.approve(1);
+    assert_eq!(catalog.by_ann(Command::Approve(Approve { number: 2 })), None);
+    assert_eq!(catalog.by_bob(remove()), None);
+    assert_eq!(catalog.plan(&[create("orders"), delete()]), None);
+    assert_eq!(catalog.by_ann(remove()), Some(Refusal::NeedsApproval));
+}

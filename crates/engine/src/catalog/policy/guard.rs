@@ -40,6 +40,15 @@ impl State<'_> {
         } else {
             self.execute(command)?
         };
+        // Approvals name their target, and that name may soon stand for other data.
+        let frees_name = [AdminOp::RemoveHub, AdminOp::ReplaceHub, AdminOp::PurgeService];
+        if self.has_edition(POLICY_SINCE)
+            && self.cluster_settings().needs_approval
+            && frees_name.contains(&command.policy().operation)
+            && !matches!(reply, Reply::Refused(_))
+        {
+            self.forget_approvals(|row| row.on == event.on)?;
+        }
         // A join token's holder may retry freely, so only the attempt that added the node is audited.
         if !matches!(command, Command::RegisterNode(_)) || self.meta.nodes != nodes {
             self.append_audit_event(&audited.by, event, &reply);
