@@ -24,6 +24,8 @@ use crate::admin::drills::last_failure;
 use crate::backup::ObjectStores;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
+/// A store that stays unavailable this long keeps the drill's backup.
+const STORE_WAIT: Duration = Duration::from_secs(24 * 3_600);
 /// The caller's name in audit events.
 const CALLER: &str = "drill_cleanup";
 
@@ -98,6 +100,9 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
         && !is_folder_in_use(node, drill).await?
         && let Err(error) = stores.empty_location(&drill.store).await
     {
+        if node.now().since(drill.updated.into()) < STORE_WAIT {
+            return Err(error);
+        }
         tracing::warn!(code = codes::BACKUP_STORE_UNAVAILABLE.id, url = drill.store, %error, "cannot delete the backup of a drill");
     }
     record(node, DrillStep::Cleaned(drill.id), CALLER).await.map(drop)

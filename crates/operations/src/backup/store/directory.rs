@@ -95,6 +95,16 @@ impl Client for Directory {
 
     async fn delete_all(&self) -> Result<(), Error> {
         self.request("", |path, _| {
+            // The path is `STORE/drills/HUB`. It need not exist, but a missing or empty store may be unmounted.
+            if let Some(store) = path.ancestors().nth(2).filter(|_| !path.exists())
+                && std::fs::read_dir(store)?.next().is_none()
+            {
+                return Err(io::Error::other(format!(
+                    "{} is empty; {}",
+                    store.display(),
+                    super::MOUNT_ADVICE
+                )));
+            }
             FOLDERS.iter().try_for_each(|it| if_found(std::fs::remove_dir_all(path.join(it))).map(drop))
         })
         .await
