@@ -28,7 +28,7 @@ internal static class RpcErrors
         {
             (StatusCode.Unauthenticated, _) => $"Set Token in {setting} to a token from `outlast credential create`.",
             (StatusCode.PermissionDenied, _) =>
-                $"The Token in {setting} needs the roles worker and client for this hub, and operator for administrative calls such as purge.",
+                $"The Token in {setting} needs the roles worker and client for this hub, and operator for administrative calls such as purge. Also check hubName in host.json.",
             (_, HubNotFound) => $"Correct hubName in host.json, or run `outlast hub create {hub}`.",
             (_, WorkerOfAnotherApp) => $"Use the owning app's Token or App in {setting}.",
             (_, not null) => $"Run `outlast explain {code}`.",
