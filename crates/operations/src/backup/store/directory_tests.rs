@@ -106,3 +106,12 @@ async fn old_and_new_folders_are_private_unless_the_directory_is_shared_with_its
         assert_eq!((mount.mode("catalogs") | mount.mode("catalogs/1")) & !allowed, 0);
     }
 }
+
+#[tokio::test]
+async fn a_drills_folder_is_not_reported_deleted_while_its_store_is_unmounted() {
+    let mount = MountPoint::new("drill", 0o700);
+    let folder = Directory::new(&mount.0.join("drills/scratch"), Duration::from_secs(60));
+    assert!(folder.delete_all().await.is_err());
+    mount.store().initialize().await.unwrap();
+    folder.delete_all().await.unwrap();
+}
