@@ -1,7 +1,7 @@
 //! Limits of the state machines, each with its unit and reason.
 //!
 //! All replicas must agree on them, so a change needs a new format version. Operator settings are
-//! in `server::config`.
+//! in `runtime::config`.
 
 /// Characters (Unicode scalar values) in the id of an instance that a client starts: the SDKs' own bound.
 pub const INSTANCE_ID_CHARS_MAX: usize = 100;

@@ -8,7 +8,7 @@
 //! asked or approved  --(either is revoked)-->        none
 //! ```
 //!
-//! The steps are recorded in the audit log. `server` decides who may approve.
+//! The steps are recorded in the audit log. The node decides who may approve.
 
 use crate::catalog::rows::{self, approval_key};
 use crate::catalog::{RecordAuditEvent, Refusal, State};

@@ -2,7 +2,7 @@
 //!
 //! One log entry makes the change and writes its audit event, atomically. Each event hashes itself
 //! and its predecessor, so a last hash stored elsewhere reveals edits, truncation and reordering
-//! ([`Link::follow`]). `server` decides which commands carry an actor.
+//! ([`Link::follow`]). The node decides which commands carry an actor.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Effects and replies of catalog entries. `server` executes them once the entry is committed.
+//! Effects and replies of catalog entries. The node executes them once the entry is committed.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,7 +1,7 @@
 //! Applies a reviewed plan of several changes atomically, in one entry.
 //!
 //! A plan names the version of the cluster settings that it was computed from, so it does exactly
-//! what was reviewed. Applying it again has no effect. `server` computes plans.
+//! what was reviewed. Applying it again has no effect. The node computes plans.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! The effects of an entry, and the durability that each requires before `server::partition`
+//! The effects of an entry, and the durability that each requires before the `partition` crate
 //! executes it.
 //!
 //! Losing an effect is harmless: `outstanding` re-derives unfinished effects from state.

@@ -1,6 +1,6 @@
 //! Machine state as ordered key-value rows, of which only some are in memory.
 //!
-//! Code that reads an unloaded row returns [`Needs`], and is called again once `server::partition`
+//! Code that reads an unloaded row returns [`Needs`], and is called again once the `partition` crate
 //! has loaded it.
 
 mod cells;

@@ -2,7 +2,7 @@
 //!
 //! Each node lease grant carries the seed node's wall-clock time. Only its offset from the local
 //! monotonic clock is stored, so it stays valid if the local wall clock is set or seed nodes go
-//! down. Used by `server::partition::clock`.
+//! down. Used by `partition::clock`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

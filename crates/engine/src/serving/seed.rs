@@ -1,7 +1,7 @@
 //! A seed node's side of the node lease, decided from local state only.
 //!
 //! Grants are not recorded; every requester gets one. Ended lineages must be persisted (by
-//! `server`) before they are announced, and a node learns of them with its next grant. Once the
+//! the node) before they are announced, and a node learns of them with its next grant. Once the
 //! longest earlier grant has expired, no node with a grant from this seed node still runs them.
 
 use std::collections::BTreeMap;

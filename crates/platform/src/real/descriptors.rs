@@ -1,4 +1,4 @@
-//! The process's file descriptor limit. `server::accept` divides it between uses.
+//! The process's file descriptor limit. `runtime::accept` divides it between uses.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

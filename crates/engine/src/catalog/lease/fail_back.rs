@@ -1,7 +1,7 @@
 //! Decides on automatic failback to a hub's preferred site: the policy must enable it and every
 //! gate must pass.
 //!
-//! `server` collects the inputs and moves the lease. Part of the log format: numbers are never
+//! The node collects the inputs and moves the lease. Part of the log format: numbers are never
 //! reused.
 
 use std::fmt;

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! An abort also raises the epoch, because some partitions may already have the aborted one.
-//! `server` propagates a move from this record alone, and `partition::apply` fences stale turns. A
+//! The node propagates a move from this record alone, and `partition::apply` fences stale turns. A
 //! hub without a record belongs to the site of node 1, for compatibility with data that predates
 //! leases.
 

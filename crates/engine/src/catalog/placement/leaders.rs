@@ -3,7 +3,7 @@
 //! In order of priority: the operator's pin, the hub's owner site, a node that is not slow, the
 //! preferred domain, the node with the fewest leaderships. The last rule moves a few partitions at
 //! a time and the others apply at once. Each balancing step reduces the imbalance, so balancing
-//! terminates. The current leader performs the transfer (`server`). The catalog leader moves only
+//! terminates. The current leader performs the transfer (the node). The catalog leader moves only
 //! off a slow node.
 
 use std::collections::{BTreeMap, BTreeSet};

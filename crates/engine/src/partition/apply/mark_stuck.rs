@@ -1,5 +1,5 @@
 //! Handles a work item that no worker can run or that failed too often, as counted by
-//! `server::dispatch`.
+//! `partition::dispatch`.
 //!
 //! An activity fails, so its orchestration can react. An orchestration is marked stuck, with the
 //! reason, until it is resumed.

@@ -2,7 +2,7 @@
 //!
 //! The entry that changes an instance also appends the event, atomically. Events are numbered
 //! without gaps and retained up to a limit. Each subscription has a cursor and dead letters.
-//! `server::events` delivers to the subscriptions in the settings.
+//! `node::events` delivers to the subscriptions in the settings.
 //!
 //! A feed costs nothing unless the hub enables it ([`command::ConfigureFeed`]).
 

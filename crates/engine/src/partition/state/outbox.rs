@@ -1,6 +1,6 @@
 //! Messages to other partitions and to this one, retained until acknowledged.
 //!
-//! `server::partition` sends them, and `dedup` drops duplicates on arrival.
+//! The `partition` crate sends them, and `dedup` drops duplicates on arrival.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -1,6 +1,6 @@
 //! Terminations awaiting a worker's confirmation, one row each, so that a new leader finds them.
 //!
-//! `server::partition` enforces the timeout.
+//! The `partition` crate enforces the timeout.
 
 use crate::partition::effect::Effect;
 use crate::partition::state::instances::Instance;

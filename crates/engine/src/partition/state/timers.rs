@@ -1,7 +1,7 @@
 //! Pending timers, including scheduled starts.
 //!
 //! Each has two rows: one keyed by due time, for firing, and one by execution, for cleanup.
-//! `server::partition` waits for the earliest due time.
+//! The `partition` crate waits for the earliest due time.
 
 use crate::id::LogId;
 use crate::partition::command::Moment;

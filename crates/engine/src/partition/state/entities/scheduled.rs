@@ -1,6 +1,6 @@
 //! Scheduled entity operations, keyed by due time and otherwise invisible until then.
 //!
-//! The entity need not exist yet. `server::partition` waits for the earliest due time.
+//! The entity need not exist yet. The `partition` crate waits for the earliest due time.
 
 use crate::partition::command::{EntityOperation, Moment};
 use crate::partition::effect::Effect;
