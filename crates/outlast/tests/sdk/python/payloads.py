@@ -134,8 +134,8 @@ def everywhere(server):
         entity = EntityInstanceId("keeper", "large")
         server.client.signal_entity(entity, "put", input=value("c"))
         eventually("the entity's state", lambda: digest(state_of(server, entity) or ""), digest(value("c")))
-        for done in (instance, renewed):
-            assert server.client.purge_orchestration(done).deleted_instance_count == 1
+        for done, count in ((instance, 2), (renewed, 1)):
+            assert server.client.purge_orchestration(done).deleted_instance_count == count
         assert server.client.get_orchestration_state(instance) is None
     print("ok everywhere", flush=True)
 
