@@ -11,6 +11,9 @@ pub enum Error {
     /// The store rejected the node's credentials.
     #[error("the backup store denied access: {0}")]
     Denied(String),
+    /// The node lacks the key of an intact object, or the one with which the location is written. This is not damage.
+    #[error("wrong or missing backup encryption key: {0}")]
+    Key(String),
     /// The store overwrites objects despite a create-only put.
     #[error(
         "the backup store does not support create-only puts (If-None-Match), so it cannot detect a second writer"

@@ -9,6 +9,8 @@ use prost::Message;
 use crate::Error;
 
 const FORMAT: u32 = 1;
+/// The format `hash | format | ciphertext`. A release without encryption takes it for a newer object, not for damage.
+const ENCRYPTED: [u8; 4] = *b"ENC1";
 const HASH_BYTES: usize = 32;
 const HEADER_BYTES: usize = HASH_BYTES + 12;
 /// Bounds the allocation for one decompressed object.
@@ -28,6 +30,20 @@ pub fn seal(path: &str, cluster_version: u32, body: &[u8]) -> Bytes {
     let hash = hash(path, &bytes[HASH_BYTES..]);
     bytes[..HASH_BYTES].copy_from_slice(hash.as_bytes());
     bytes.into()
+}
+
+/// Frames an encrypted object, so that damage can be told from a wrong key.
+pub fn seal_ciphertext(path: &str, ciphertext: &[u8]) -> Bytes {
+    let mut bytes = [&[0; HASH_BYTES][..], &ENCRYPTED[..], ciphertext].concat();
+    let hash = hash(path, &bytes[HASH_BYTES..]);
+    bytes[..HASH_BYTES].copy_from_slice(hash.as_bytes());
+    bytes.into()
+}
+
+/// The inverse of [`seal_ciphertext`]; `None` if the object is unencrypted or damaged.
+pub fn ciphertext<'a>(path: &str, bytes: &'a [u8]) -> Option<&'a [u8]> {
+    let (expected, rest) = bytes.split_at_checked(HASH_BYTES)?;
+    rest.strip_prefix(&ENCRYPTED[..]).filter(|_| hash(path, rest) == *expected)
 }
 
 /// Verifies and decodes the bytes that were read from `path`.

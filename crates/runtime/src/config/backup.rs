@@ -10,6 +10,8 @@ use super::typed::Read;
 pub struct Backup {
     /// `backup.credentials_file`
     pub credentials_file: Option<PathBuf>,
+    /// `backup.encryption_key_file`
+    pub encryption_key_file: Option<PathBuf>,
     /// `backup.interval`
     pub interval: Duration,
     /// `backup.request_timeout`
@@ -26,6 +28,7 @@ impl Backup {
     pub(super) fn read(read: &Read<'_>) -> Self {
         Self {
             credentials_file: read.file("backup.credentials_file"),
+            encryption_key_file: read.file("backup.encryption_key_file"),
             interval: read.time("backup.interval"),
             request_timeout: read.time("backup.request_timeout"),
             retained_bytes_max: read.size("backup.retained_bytes_max"),

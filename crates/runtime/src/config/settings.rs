@@ -666,7 +666,13 @@ pub const SETTINGS: &[Setting] = &[
         "backup.credentials_file",
         Kind::Path,
         "none",
-        "File of `NAME=value` lines with object store credentials and endpoints (`AWS_*`, `AZURE_*`, `GOOGLE_*`). They override the same environment variables. The file is reread without a restart.",
+        "File of `NAME=value` lines with object store credentials, endpoints and proxies (`AWS_*`, `AZURE_*`, `GOOGLE_*`, `HTTPS_PROXY`). They override the same environment variables. The file is reread without a restart.",
+    ),
+    setting(
+        "backup.encryption_key_file",
+        Kind::Path,
+        "none",
+        "File of 256-bit keys in Base64 or hex, one per line, for encrypting backups before upload. The first key encrypts, and all decrypt. The file is reread without a restart.",
     ),
     setting(
         "backup.interval",

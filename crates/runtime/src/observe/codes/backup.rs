@@ -19,7 +19,7 @@ super::codes! { BACKUP_CODES
     Error BACKUP_STORE_DENIED "OL-6004" "backup store denied access" {
         "The node's credentials are wrong or expired, or lack a permission."
         "The operation did not finish. Task hubs keep accepting writes."
-        "Give every node credentials that can read, write, list and delete under the URL. Nodes reread `backup.credentials_file` without a restart."
+        "Give every node credentials that can read, write and list under the URL; retention also deletes. Nodes reread `backup.credentials_file` without a restart."
     }
     Error BACKUP_STORE_UNSUPPORTED "OL-6005" "backup store lacks create-only puts" {
         "The store overwrote a probe object despite `If-None-Match: *`, or rejected that header."
@@ -95,5 +95,20 @@ super::codes! { BACKUP_CODES
         "The node cannot restrict the permissions of the named folders: another user owns them, or the file system ignores permissions."
         "Backups continue. Local users can read payloads and the variables of hosted services."
         "Run `chmod go= FOLDER` as the owner, or restrict the mount, for example with `dir_mode=0700` for SMB."
+    }
+    Error BACKUP_KEY "OL-6040" "backup encryption key is wrong or missing" {
+        "The backup is encrypted with a key that the node's `backup.encryption_key_file` does not hold, or that file cannot be read."
+        "The backup is not damaged. This node cannot restore, extend or prune it. Task hubs keep accepting writes."
+        "Put the key that the message names into `backup.encryption_key_file` on every node. Nodes reread the file without a restart. If the key is lost, back up to a new URL."
+    }
+    Warning RESTORE_STALLED "OL-6041" "restore is waiting for its backup store" {
+        "The store is unavailable or does not respond, or the node that stages the restore lacks credentials or the encryption key."
+        "The restore continues when the cause is fixed. A hub that it replaces stays frozen meanwhile."
+        "Fix the cause that `outlast backup restores` shows, or end the restore with `outlast backup cancel ID`."
+    }
+    Warning BACKUP_NOT_PRUNED "OL-6042" "backup retention cannot delete" {
+        "The node's credentials may not delete objects, or the store has locked them."
+        "Backups and restores work, but expired objects stay in the store."
+        "Allow deletes under the URL. To protect backups from deletion, use a versioned bucket with Object Lock, where a delete only hides an object."
     }
 }
