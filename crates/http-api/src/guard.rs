@@ -18,7 +18,7 @@ use runtime::auth::PROBE_HEADER;
 use runtime::observe::codes;
 
 use super::problem::Problem;
-use super::{App, CALLER, extract, functions, openapi, permits, ui};
+use super::{App, extract, functions, openapi, permits, ui};
 
 const HEADERS: [(HeaderName, &str); 6] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -47,12 +47,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     };
     let mut response = match checked {
         Ok(()) if ui::ROUTES.contains(&route.as_str()) => next.run(request).await,
-        Ok(()) if app.authenticator.is_some() => match permits::admit(request, &app).await {
-            Ok((Some(caller), request)) => CALLER.scope(caller, next.run(request)).await,
-            Ok((None, request)) => next.run(request).await,
-            Err(problem) => problem.into_response(),
-        },
-        Ok(()) => next.run(request).await,
+        Ok(()) => permits::admit(request, &app, next).await.into_response(),
         Err(problem) => problem.into_response(),
     };
     for (name, value) in HEADERS {

@@ -29,6 +29,7 @@ pub mod permits;
 mod problem;
 mod queued;
 mod recoveries;
+mod refusals;
 mod route_table;
 mod routes;
 mod schedules;
@@ -82,6 +83,7 @@ struct App {
     http: Arc<config::Http>,
     /// Set on listeners that require authentication.
     authenticator: Option<Arc<Authenticator>>,
+    refusals: Arc<refusals::RecentRefusals>,
 }
 
 tokio::task_local! {
@@ -196,7 +198,7 @@ pub fn router(
         ListenerAuth::Open => None,
         ListenerAuth::Proof(authenticator) => Some(Arc::clone(authenticator)),
     };
-    let app = App { api, metrics, http: Arc::new(settings.clone()), authenticator };
+    let app = App { api, metrics, http: Arc::new(settings.clone()), authenticator, refusals: Arc::default() };
     let routed = Router::new()
         .merge(routes::TABLE.router.clone())
         .merge(functions::TABLE.router.clone())

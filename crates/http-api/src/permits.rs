@@ -6,6 +6,8 @@
 use std::sync::{Arc, LazyLock};
 
 use axum::extract::{MatchedPath, Request};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
 use ingress::auth::ClientConnection;
 use node::catalog::credentials::AuthError;
 use runtime::auth::{Action, Denied, Principal, Resource, authorize, authorize_somewhere};
@@ -15,7 +17,7 @@ use runtime::oidc::TokenError;
 use self::Need::{Authenticated, Hub, HubOr, Node, Nothing, Somewhere};
 use super::extract::path_values;
 use super::problem::Problem;
-use super::{functions, routes};
+use super::{CALLER, functions, refusals, routes};
 
 /// The permission that a route requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,21 +42,57 @@ pub static PERMITS: LazyLock<Vec<(&str, &str, Need)>> = LazyLock::new(|| {
     all.map(|(method, path, need)| (*method, path.as_str(), *need)).collect()
 });
 
-/// Checks the route's permission. Returns the caller, unless the route is public.
-pub(super) async fn admit(
-    request: Request,
-    app: &super::App,
-) -> Result<(Option<Principal>, Request), Problem> {
+impl Need {
+    fn is_administrative(self) -> bool {
+        use Action::{Administer, Deploy, Recover, Secure};
+        match self {
+            Nothing | Authenticated => false,
+            Node(it) | Hub(it) | HubOr(it, _) | Somewhere(it) => {
+                matches!(it, Administer | Recover | Secure | Deploy)
+            }
+        }
+    }
+}
+
+/// Runs the request if its caller has the route's permission.
+pub(super) async fn admit(request: Request, app: &super::App, next: Next) -> Result<Response, Problem> {
     let Some(path) = request.extensions().get::<MatchedPath>().cloned() else {
         // A 404 needs no authentication.
-        return Ok((None, request));
+        return Ok(next.run(request).await);
     };
     let method = if request.method() == http::Method::HEAD { "GET" } else { request.method().as_str() };
-    let need = PERMITS.iter().find(|permit| (permit.0, permit.1) == (method, path.as_str()));
-    let need = need.ok_or_else(|| Problem::new(&codes::DENIED, "no role allows this method on this path"))?.2;
-    if need == Nothing {
-        return Ok((None, request));
-    }
+    let need = PERMITS.iter().find(|it| (it.0, it.1) == (method, path.as_str())).map(|it| it.2);
+    let audited = need.filter(|it| method != "GET" && it.is_administrative());
+    let target = audited.map(|_| format!("{method} {}", request.uri().path()));
+    let (caller, admitted) = if app.authenticator.is_none() {
+        (Principal::Local, Ok(request))
+    } else if need == Some(Nothing) {
+        return Ok(next.run(request).await);
+    } else {
+        let need =
+            need.ok_or_else(|| Problem::new(&codes::DENIED, "no role allows this method on this path"))?;
+        let (caller, hub, request) = identify(request, app, &path).await?;
+        let admitted = permit(&caller, need, &hub).map(|()| request);
+        (caller, admitted)
+    };
+    let handler = CALLER.scope(caller.clone(), async move {
+        match admitted {
+            Ok(request) => next.run(request).await,
+            Err(denied) => Problem::from(denied).into_response(),
+        }
+    });
+    Ok(match target {
+        Some(target) => refusals::audit(app, caller.name(), &target, Box::pin(handler)).await,
+        None => handler.await,
+    })
+}
+
+/// Authenticates the caller, and finds the hub that the request names.
+async fn identify(
+    request: Request,
+    app: &super::App,
+    path: &MatchedPath,
+) -> Result<(Principal, String, Request), Problem> {
     let client = request.extensions().get::<Arc<ClientConnection>>().cloned();
     let client = client.ok_or_else(|| auth_problem(AuthError::Missing))?;
     let caller = Principal::Known(client.identify(request.headers()).await.map_err(auth_problem)?);
@@ -64,8 +102,7 @@ pub(super) async fn admit(
     } else {
         path_values(&mut parts, &()).await?.remove("hub").unwrap_or_default()
     };
-    permit(&caller, need, &hub)?;
-    Ok((Some(caller), Request::from_parts(parts, body)))
+    Ok((caller, hub, Request::from_parts(parts, body)))
 }
 
 pub(super) fn auth_problem(why: AuthError) -> Problem {

@@ -79,6 +79,7 @@ impl Problem {
 
     fn answer(&self, body: impl Serialize) -> Response {
         let mut response = (self.status(), Json(body)).into_response();
+        response.extensions_mut().insert(self.code);
         let kind = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
         if self.status() == StatusCode::UNAUTHORIZED {

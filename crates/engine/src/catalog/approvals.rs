@@ -11,7 +11,7 @@
 //! The steps are recorded in the audit log. The node decides who may approve.
 
 use crate::catalog::rows::{self, approval_key};
-use crate::catalog::{RecordAuditEvent, Refusal, State};
+use crate::catalog::{POLICY_SINCE, RecordAuditEvent, Refusal, State};
 use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
@@ -69,6 +69,7 @@ impl State<'_> {
     pub(super) fn take_approval(&mut self, by: &str, event: &RecordAuditEvent) -> Loaded<bool> {
         let (verb, on, detail) = (&*event.verb, &*event.on, &*event.detail);
         let (mut waiting, mut by_caller, mut on_target, mut found) = (0, 0, 0, None);
+        let mut oldest_of_caller = None;
         for (key, bytes) in self.tx.range(&Range::all(KeyBuilder::table(rows::APPROVAL), usize::MAX))? {
             let row: Approval = decode(&bytes);
             if Timestamp::from(row.expires) <= self.at {
@@ -80,7 +81,16 @@ impl State<'_> {
             on_target += usize::from(row.on == on && self.cluster_settings().edition() >= PERSONAL_SINCE);
             if (&*row.by, &*row.verb, &*row.on, &*row.detail) == (by, verb, on, detail) {
                 found = Some((key, row));
+            } else if row.by == by && row.approved_by.is_empty() {
+                oldest_of_caller.get_or_insert(key);
             }
+        }
+        // Mistyped commands must not keep their author from requesting the right one.
+        let displaces =
+            found.is_none() && by_caller >= APPROVALS_OF_ONE_MAX && self.has_edition(POLICY_SINCE);
+        if let Some(key) = oldest_of_caller.filter(|_| displaces) {
+            self.tx.remove(key)?;
+            (waiting, by_caller) = (waiting - 1, by_caller - 1);
         }
         match found {
             Some((key, row)) if !row.approved_by.is_empty() => {

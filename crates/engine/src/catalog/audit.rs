@@ -50,9 +50,9 @@ pub struct RecordAuditEvent {
     /// The operation's parameters.
     #[prost(string, tag = "3")]
     pub detail: String,
-    /// The receiving node has refused the operation because of the change lock. From edition 6 on.
+    /// The receiving node has refused the operation, for the reason in `detail`. From cluster version 6 on.
     #[prost(bool, tag = "4")]
-    pub refused_by_lock: bool,
+    pub refused: bool,
 }
 
 /// The outcome of an audited operation. Numbers are never reused.
@@ -176,7 +176,7 @@ impl Audited {
 
 impl State<'_> {
     pub(super) fn append_audit_event(&mut self, by: &str, event: RecordAuditEvent, reply: &Reply) {
-        let RecordAuditEvent { verb, on, detail, refused_by_lock: _ } = event;
+        let RecordAuditEvent { verb, on, detail, refused: _ } = event;
         let outcome = match reply {
             Reply::Refused(Refusal::NeedsApproval) => Outcome::Asked,
             Reply::Refused(_) => Outcome::Refused,

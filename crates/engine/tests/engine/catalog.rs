@@ -164,7 +164,7 @@ impl<'a> Line<'a> {
             "keep-out" => Command::RemoveCredential(RemoveCredential { name }),
             "note" => {
                 let (on, detail) = (self.value("on"), self.value("how"));
-                Command::RecordAuditEvent(RecordAuditEvent { verb: name, on, detail, refused_by_lock: false })
+                Command::RecordAuditEvent(RecordAuditEvent { verb: name, on, detail, refused: false })
             }
             "by" => Command::Audited(Box::new(Audited {
                 by: name,

@@ -261,3 +261,17 @@ fn an_approval_ends_with_its_hub() {
     assert_eq!(catalog.plan(&[create("orders"), delete()]), None);
     assert_eq!(catalog.by_ann(remove()), Some(Refusal::NeedsApproval));
 }
+
+#[test]
+fn an_eleventh_approval_request_replaces_its_authors_oldest() {
+    for (edition, pending) in [(5, 1..11), (6, 3..13)] {
+        let mut catalog = Catalog::guarded(edition, APPROVAL);
+        for number in 1..13 {
+            let remove = Command::RemoveHub(RemoveHub { name: format!("hub{number}") });
+            assert_eq!(catalog.by_ann(remove), Some(Refusal::NeedsApproval));
+        }
+        let numbers: Vec<_> =
+            catalog.load(|rows| catalog::approvals(rows)).iter().map(|it| it.number).collect();
+        assert_eq!(numbers, Vec::from_iter(pending));
+    }
+}

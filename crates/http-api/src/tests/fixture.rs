@@ -63,7 +63,13 @@ impl Api {
             Arc::new(NodeApi::new(config.clone(), platform, Arc::clone(&metrics), Addresses::default()));
         api.serve_node(Arc::clone(node));
         let router = router(Arc::clone(&api), Arc::clone(&metrics), &config.http, &ListenerAuth::Open);
-        let app = App { api, metrics, http: Arc::new(config.http.clone()), authenticator: None };
+        let app = App {
+            api,
+            metrics,
+            http: Arc::new(config.http.clone()),
+            authenticator: None,
+            refusals: Arc::default(),
+        };
         Self { app, node: Arc::clone(node), router, _running: None }
     }
 

@@ -1,10 +1,21 @@
 //! Builds audited commands and audit events, and maps the catalog's refusals to error codes.
 
+use std::cell::Cell;
+
 use engine::catalog::{self, AdminOp, Audited, RecordAuditEvent, Refusal};
 use runtime::observe::codes::{self, Code};
 
 /// Character limit of an audit event field, at up to four bytes each.
 const TEXT_CHARS_MAX: usize = 1_000;
+
+tokio::task_local! {
+    pub(super) static REFUSAL_AUDITED: Cell<bool>;
+}
+
+/// Runs a request, and also returns whether the catalog refused and audited one of its commands.
+pub async fn track_refusals<T>(request: impl Future<Output = T>) -> (T, bool) {
+    REFUSAL_AUDITED.scope(Cell::new(false), async { (request.await, REFUSAL_AUDITED.with(Cell::get)) }).await
+}
 
 /// Attaches the caller's name to a command, so that it is audited.
 pub fn audited(by: &str, command: catalog::Command) -> catalog::Command {
@@ -26,7 +37,7 @@ pub fn audit_event(operation: AdminOp, on: &str, detail: &str) -> RecordAuditEve
         verb: operation.rules().verb.to_owned(),
         on: cut(on),
         detail: cut(detail),
-        refused_by_lock: false,
+        refused: false,
     }
 }
 

@@ -9,7 +9,7 @@ use runtime::transport::links::Lane;
 use super::CatalogClient;
 use super::watch::WakeOnDrop;
 use crate::HubError;
-use crate::catalog::access::audited;
+use crate::catalog::access::{REFUSAL_AUDITED, audited};
 use crate::leases::steps::BY;
 
 impl CatalogClient {
@@ -27,10 +27,14 @@ impl CatalogClient {
                 self.check_not_rolled_back().await?;
             }
             let _wake = WakeOnDrop(&self.published);
+            let is_audited = matches!(command, catalog::Command::Audited(_) | catalog::Command::ApplyPlan(_));
             let request = Request::Catalog(self.numbered(command));
             let outcome = self.member.route.ask(&self.admission, request, None).await;
-
-            outcome.inspect_err(|_| self.hub_sync_needed.notify_one())?.into_catalog()
+            let reply = outcome.inspect_err(|_| self.hub_sync_needed.notify_one())?.into_catalog()?;
+            if is_audited && matches!(reply, catalog::Reply::Refused(_)) {
+                let _untracked = REFUSAL_AUDITED.try_with(|it| it.set(true));
+            }
+            Ok(reply)
         })
     }
 

@@ -26,10 +26,8 @@ pub fn check_lock<'a>(
             return Ok(());
         }
         if let Some(by) = by.filter(|_| settings.edition() >= POLICY_SINCE) {
-            let event = RecordAuditEvent {
-                refused_by_lock: true,
-                ..audit_event(operation, on, "the cluster is locked")
-            };
+            let event =
+                RecordAuditEvent { refused: true, ..audit_event(operation, on, "the cluster is locked") };
             // The request is refused whether or not the catalog confirms the event.
             drop(node.catalog().record_audit_event(by, event).await);
         }

@@ -155,7 +155,7 @@ impl Planner<'_> {
         let event = |operation: AdminOp, on: &str, detail: &str| {
             let (verb, on, detail) =
                 (operation.rules().verb.to_owned(), on.to_owned(), format!("plan {}{detail:.4000}", self.id));
-            Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail, refused_by_lock: false })
+            Command::RecordAuditEvent(RecordAuditEvent { verb, on, detail, refused: false })
         };
         let detail = format!(
             " lineage {} on {} dead {}",

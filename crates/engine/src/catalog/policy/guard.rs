@@ -7,7 +7,11 @@ use crate::rows::Loaded;
 impl State<'_> {
     /// Executes a command unless the lock forbids it.
     pub(in crate::catalog) fn execute(&mut self, command: &Command) -> Loaded<Reply> {
-        if !self.is_guarded(&self.policy_of(command)?, |rules| rules.lock)? {
+        self.execute_under(&self.policy_of(command)?, command)
+    }
+
+    fn execute_under(&mut self, policy: &Policy, command: &Command) -> Loaded<Reply> {
+        if !self.is_guarded(policy, |rules| rules.lock)? {
             return self.change(command);
         }
         if self.is_locked() {
@@ -26,8 +30,12 @@ impl State<'_> {
         let (Some(command), Some(mut event)) = (&audited.command, audited.event()) else {
             return Ok(Reply::Refused(Refusal::Invalid));
         };
-        let nodes = self.meta.nodes;
-        let reply = if let Some(refusal) = self.check_guards(&audited.by, command, &event)? {
+        let (nodes, policy) = (self.meta.nodes, self.policy_of(command)?);
+        let reply = if let Some(refusal) = self.check_guards(&audited.by, &policy, &event)? {
+            if refusal == Refusal::Locked && !event.refused {
+                event.detail.push_str(if event.detail.is_empty() { "" } else { "; " });
+                event.detail.push_str("the cluster is locked");
+            }
             Reply::Refused(refusal)
         } else if let Command::Approve(approve) = command {
             match self.approve(&audited.by, approve.number)? {
@@ -38,13 +46,13 @@ impl State<'_> {
                 Err(refusal) => Reply::Refused(refusal),
             }
         } else {
-            self.execute(command)?
+            self.execute_under(&policy, command)?
         };
         // Approvals name their target, and that name may soon stand for other data.
         let frees_name = [AdminOp::RemoveHub, AdminOp::ReplaceHub, AdminOp::PurgeService];
         if self.has_edition(POLICY_SINCE)
             && self.cluster_settings().needs_approval
-            && frees_name.contains(&command.policy().operation)
+            && frees_name.contains(&policy.operation)
             && !matches!(reply, Reply::Refused(_))
         {
             self.forget_approvals(|row| row.on == event.on)?;
@@ -59,13 +67,13 @@ impl State<'_> {
     fn check_guards(
         &mut self,
         by: &str,
-        command: &Command,
+        policy: &Policy,
         event: &RecordAuditEvent,
     ) -> Loaded<Option<Refusal>> {
-        let (policy, mut settings) = (self.policy_of(command)?, self.cluster_settings());
+        let mut settings = self.cluster_settings();
         if self.has_edition(POLICY_SINCE) {
             // First, so that a command that cannot run neither requests an approval nor uses one up.
-            if event.refused_by_lock || (self.is_locked() && self.is_guarded(&policy, |rules| rules.lock)?) {
+            if event.refused || (self.is_locked() && self.is_guarded(policy, |rules| rules.lock)?) {
                 return Ok(Some(Refusal::Locked));
             }
             let takes_name =
@@ -79,7 +87,7 @@ impl State<'_> {
             settings = self.before_plan.unwrap_or(settings);
         }
         let must_wait = settings.needs_approval
-            && self.is_guarded(&policy, |rules| rules.approval)?
+            && self.is_guarded(policy, |rules| rules.approval)?
             && !self.take_approval(by, event)?;
         Ok(must_wait.then_some(Refusal::NeedsApproval))
     }

@@ -57,18 +57,18 @@ impl Policy {
     }
 
     fn of_event(event: &RecordAuditEvent) -> Self {
-        let RecordAuditEvent { verb, on, detail, refused_by_lock } = event;
-        let known = AdminOp::OUTSIDE_CATALOG.iter().find(|it| it.rules().verb == verb && !refused_by_lock);
+        let RecordAuditEvent { verb, on, detail, refused } = event;
+        let known = AdminOp::OUTSIDE_CATALOG.iter().find(|it| it.rules().verb == verb && !refused);
         let fits = is_node_name(verb) && on.len() <= TEXT_BYTES_MAX && detail.len() <= TEXT_BYTES_MAX;
         let policy = Self::unaudited(known.copied().unwrap_or(AdminOp::Bookkeeping));
-        Self { audit: fits.then(|| event.clone()), ..policy }.needs(POLICY_SINCE, *refused_by_lock)
+        Self { audit: fits.then(|| event.clone()), ..policy }.needs(POLICY_SINCE, *refused)
     }
 }
 
 impl From<AuditText> for Policy {
     fn from((operation, on, detail): AuditText) -> Self {
         let verb = operation.rules().verb.to_owned();
-        let audit = Some(RecordAuditEvent { verb, on, detail, refused_by_lock: false });
+        let audit = Some(RecordAuditEvent { verb, on, detail, refused: false });
         Self { audit, ..Self::unaudited(operation) }
     }
 }

@@ -222,6 +222,8 @@ admin_operations! {
     CHECKED_BY_NODE {
         /// Add or move a replica
         AddReplica: "place-replicas", 1, Always, Never, Same;
+        /// Result: a role or a safety check has refused a request
+        RefusedRequest: "admin-request", 6, Never, Never, Same;
         /// Roll back a completed upgrade
         RevertUpgrade: "update-upgrade", 5, Always, Never, Same;
     }
