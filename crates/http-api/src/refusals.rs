@@ -64,7 +64,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::tests::fixture::Api;
+    use crate::tests::Api;
 
     #[test]
     fn repeats_and_floods_are_limited_per_caller() {
@@ -84,9 +84,9 @@ mod tests {
         let create = serde_json::json!({"name": "orders"});
         assert_eq!(api.call("POST", "/api/v1/hubs", create).await.0, 409);
         assert_eq!(api.audit_log().await.matches("Refused").count(), 1);
-        let (status, problem) = api.call("DELETE", "/api/v1/nodes/n2", Value::Null).await;
+        let (status, problem) = api.call("DELETE", "/api/v1/nodes/n1", Value::Null).await;
         assert_eq!(status, 409, "{problem}");
         let log = api.audit_log().await;
-        assert!(log.contains("DELETE /api/v1/nodes/n2") && log.contains(codes::NODE_IN_USE.id), "{log}");
+        assert!(log.contains("DELETE /api/v1/nodes/n1") && log.contains(codes::NODE_IN_USE.id), "{log}");
     }
 }

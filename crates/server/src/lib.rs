@@ -334,9 +334,9 @@ impl Authenticators {
                 metrics.certificates.ends(Certificate::Clients, certificates.ends());
             })
         });
-        tasks.spawn("OIDC keys", &authenticator.access, |access, _| async move {
+        tasks.spawn("OIDC keys", &authenticator.access, |access, task| async move {
             if let Some(provider) = access.oidc.get() {
-                provider.follow_keys().await;
+                provider.follow_keys(&task).await;
             }
         });
         authenticator.access.spawn(node, tasks);

@@ -61,7 +61,7 @@ async fn next_state(
 ) -> Result<proto::LeaseState, Status> {
     let (caller, node) = (party(call)?, &call.shared.node);
     let (mut leases, mut hubs) = (hub.lease(), node.hub_changes());
-    while node.open_hub_list().iter().any(|open| Arc::ptr_eq(open, hub)) {
+    while node.open_hub_of(hub.id()).is_some_and(|open| Arc::ptr_eq(&open, hub)) {
         let current = leases.borrow_and_update().as_ref().map(|lease| state(lease, caller));
         if let Some(changed) = current.filter(|current| Some(current) != sent) {
             return Ok(changed);

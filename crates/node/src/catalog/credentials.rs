@@ -15,7 +15,7 @@ use futures_util::future::join;
 use partition::messages::Unavailable;
 use platform::Clock;
 use runtime::oidc::{Provider, TokenError};
-use runtime::tasks::Supervisor;
+use runtime::tasks::{Supervisor, Task};
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::sync::{Mutex, watch};
 use webpki::EndEntityCert;
@@ -181,17 +181,17 @@ impl Access {
     /// Starts keeping the credentials current.
     pub fn spawn(self: &Arc<Self>, node: &Arc<Node>, tasks: &Supervisor) {
         let context = (Arc::clone(self), Arc::clone(node));
-        tasks.spawn("credentials", &context, |(access, node), _| async move { access.follow(&node).await });
+        tasks.spawn("credentials", &context, |(access, node), task| async move {
+            access.follow(&node, &task).await
+        });
     }
 
-    async fn follow(&self, node: &Node) {
+    async fn follow(&self, node: &Node, task: &Task) {
         let (mut moved, mut invalidations) = (node.catalog.watch(), self.cache_misses.subscribe());
         let following = async {
             loop {
                 let before = *invalidations.borrow_and_update();
-                if let Err(why) = self.ask(node).await {
-                    tracing::debug!(%why, "failed to read credentials from the catalog");
-                }
+                node.catalog.report_attempt(task, &self.ask(node).await);
                 self.settled.send_replace(before);
                 let invalidated = async {
                     tokio::time::sleep(MISS_REFRESH_DELAY).await;

@@ -122,15 +122,15 @@ impl Serving {
 
     /// Configures a partition's feed, retrying until it succeeds, and returns its status.
     async fn configured(&self, partition: PartitionId) -> FeedStatus {
-        let mut failures = 0;
+        let task =
+            self.shared.node.tasks().reporter(&format!("events of {}/{}", self.hub.name(), partition.0));
         loop {
             match self.configure(partition).await {
                 Ok(status) => return status,
                 Err(why) => {
                     let hub = self.hub.name();
                     tracing::warn!(code = codes::EVENTS_WAIT.id, hub, partition = partition.0, %why, "event feed is not configured yet");
-                    failures += 1;
-                    tokio::time::sleep(RETRY.delay(failures, None)).await;
+                    tokio::time::sleep(RETRY.delay(task.failed(&why), None)).await;
                 }
             }
         }
@@ -191,6 +191,8 @@ impl Run {
         let mut webhook_sender = WebhookSender::new(terms, upto);
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
         let (mut asked, mut failure) = (*growth.borrow(), None);
+        let name = format!("webhook {} of {}/{}", self.subscription.name, self.hub.name(), self.partition.0);
+        let task = self.shared.node.tasks().reporter(&name);
         loop {
             // Interleave new events and dead letters, so that neither starves the other.
             if growth.has_changed().unwrap_or(false) {
@@ -211,6 +213,11 @@ impl Run {
                         Ok(Outcome::Refused(_)) if events.len() > 1 => webhook_sender.on_batch_refused(),
                         Ok(outcome) => {
                             failure = self.count(&outcome, &events, failure.as_deref());
+                            if let Some(why) = &failure {
+                                task.failed(why);
+                            } else {
+                                task.succeeded();
+                            }
                             webhook_sender.on_posted(outcome, self.now());
                         }
                     }
@@ -221,6 +228,8 @@ impl Run {
                     Ok(())
                 }
                 Step::Rest => {
+                    // Undelivered events have become dead letters.
+                    task.succeeded();
                     if growth.changed().await.is_err() {
                         return;
                     }

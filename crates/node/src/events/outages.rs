@@ -99,7 +99,8 @@ fn notification(
 async fn deliver(node: &Node, subscription: &Subscription, receiver: &Receiver, event: &Notification) {
     let (settings, clock) = (&node.config().events, &node.platform().clock);
     let deadline = clock.monotonic() + settings.retry_for;
-    for attempt in 1..u32::MAX {
+    let task = node.tasks().reporter(&format!("webhook {}", subscription.name));
+    loop {
         let outcome = loop {
             match receiver.post(event.id.clone(), event.body(subscription.format, subscription.batch)).await {
                 Ok(outcome) => break outcome,
@@ -123,7 +124,7 @@ async fn deliver(node: &Node, subscription: &Subscription, receiver: &Receiver, 
         if !will_retry {
             return;
         }
-        tokio::time::sleep(RETRY.delay(attempt, None)).await;
+        tokio::time::sleep(RETRY.delay(task.failed(&why), None)).await;
     }
 }
 

@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use runtime::observe::codes;
 use runtime::observe::traces::{SpanData, Tracer};
 use runtime::retry::RetryPolicy;
-use runtime::tasks::Supervisor;
+use runtime::tasks::{Supervisor, Task};
 use tokio::time::{sleep, timeout};
 
 use self::client::{Collector, ExportError};
@@ -29,17 +29,17 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// Starts the export, if tracing is on. Once `producers` is cancelled, the task sends the remaining spans and ends.
 pub fn spawn(node: &Arc<Node>, tasks: &Supervisor, producers: &Supervisor) {
     let producers = producers.clone();
-    tasks.spawn("trace export", node, move |node, _| run(node, producers.cancelled()));
+    tasks.spawn("trace export", node, move |node, task| run(node, task, producers.cancelled()));
 }
 
-async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
+async fn run(node: Arc<Node>, task: Task, stop: impl Future<Output = ()>) {
     let config = &node.config().tracing;
     for variable in &config.ignored_variables {
         tracing::warn!(code = codes::TRACES_NOT_EXPORTED.id, %variable, "ignoring an invalid or unsupported value");
     }
     let (Some(tracer), Some(collector)) = (node.tracer(), Collector::new(config)) else { return };
     let mut exporter =
-        Exporter { node: &node, tracer, collector, pending: Vec::new(), dropped: 0, warned_at: None };
+        Exporter { node: &node, task, tracer, collector, pending: Vec::new(), dropped: 0, warned_at: None };
     tokio::select! {
         biased;
         () = stop => {}
@@ -50,6 +50,7 @@ async fn run(node: Arc<Node>, stop: impl Future<Output = ()>) {
 
 struct Exporter<'a> {
     node: &'a Node,
+    task: Task,
     tracer: &'a Tracer,
     collector: Collector,
     /// Taken from the queue, and not yet accepted by the collector.
@@ -89,7 +90,7 @@ impl Exporter<'_> {
         for failures in 1..u32::MAX {
             let sent = self.collector.send(&body).await;
             match sent {
-                Ok(()) => return,
+                Ok(()) => return self.task.succeeded(),
                 Err(ExportError::Rejected(why)) => {
                     self.dropped += count;
                     return self.warn(&why);
@@ -107,6 +108,7 @@ impl Exporter<'_> {
     }
 
     fn warn(&mut self, why: &str) {
+        self.task.failed(&why);
         let now = self.node.platform().clock.monotonic();
         if self.warned_at.is_none_or(|at| now >= at + WARN_INTERVAL) {
             self.warned_at = Some(now);

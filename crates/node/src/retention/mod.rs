@@ -22,6 +22,7 @@ use partition::messages::Unavailable;
 use partition::query;
 use prost::Message as _;
 use runtime::observe::codes;
+use runtime::retry::RetryPolicy;
 use runtime::tasks::Supervisor;
 
 use crate::{Hub, Node, for_each_led_partition, for_each_open_hub};
@@ -34,6 +35,7 @@ const PAGE: usize = 64;
 const PAUSE: Duration = Duration::from_millis(200);
 /// The time between scans of a partition.
 const REST: Duration = Duration::from_secs(10 * 60);
+const RETRY: RetryPolicy = RetryPolicy::new(Duration::from_secs(5), Duration::from_secs(60));
 
 /// Starts purging.
 pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
@@ -61,12 +63,16 @@ struct Purger {
 
 impl Purger {
     async fn go(self) {
+        let task =
+            self.node.tasks().reporter(&format!("retention of {}/{}", self.hub.name(), self.partition.0));
         loop {
-            if let Err(why) = self.purge_due().await {
-                let (hub, partition) = (self.hub.name(), self.partition.0);
-                tracing::debug!(hub, partition, %why, "retention purge postponed");
-            }
-            tokio::time::sleep(REST).await;
+            let pause = if let Err(why) = self.purge_due().await {
+                RETRY.delay(task.failed(&why), None)
+            } else {
+                task.succeeded();
+                REST
+            };
+            tokio::time::sleep(pause).await;
         }
     }
 

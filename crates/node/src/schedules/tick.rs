@@ -33,7 +33,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
 /// State shared by a hub's ticks on this node.
 #[derive(Debug)]
 pub(super) struct Ticks {
-    node: Arc<Node>,
+    pub(super) node: Arc<Node>,
     pub(super) hub: Arc<Hub>,
     /// By partition, so that one without a leader holds up only the ticks that need it.
     asking: Vec<Semaphore>,

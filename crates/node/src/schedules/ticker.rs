@@ -40,13 +40,17 @@ async fn tick_hub(node: Arc<Node>, hub: Arc<Hub>) {
 async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
     let Some(moves) = ticks.hub.schedule_moves(partition) else { return };
     let mut ticker = Ticker::new(&ticks, partition);
+    let task = ticks.node.tasks().reporter(&format!("schedules of {}/{}", ticks.hub.name(), partition.0));
     loop {
         match moves.take() {
             Some(moved) => moved.into_iter().for_each(|(name, next)| ticker.on_moved(name, next)),
             None => ticker = Ticker::new(&ticks, partition),
         }
-        if ticker.process_due().await.is_err() {
+        if let Err(why) = ticker.process_due().await {
+            task.failed(&why);
             tokio::time::sleep(AGAIN).await;
+        } else {
+            task.succeeded();
         }
         tokio::select! {
             biased;

@@ -143,4 +143,10 @@ fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     assert!(by("bob", disable).failed_with(5).contains("OL-2083"));
     by("cid", "outlast approval approve 2").succeeded();
     by("bob", disable).succeeded();
+
+    shell(dir, http, "outlast credential create eve --role viewer > eve.token").succeeded();
+    by("eve", "outlast hub create mine || true").succeeded();
+    let log = shell(dir, http, "outlast audit list").succeeded();
+    let is_denial = |line: &str| ["eve", "POST /api/v1/hubs", "refused"].iter().all(|it| line.contains(it));
+    assert!(log.lines().any(is_denial), "{log}");
 }

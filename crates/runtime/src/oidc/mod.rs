@@ -26,6 +26,7 @@ use self::keys::KeySet;
 use crate::config::Oidc;
 use crate::observe::codes;
 use crate::retry::RetryPolicy;
+use crate::tasks::Task;
 
 /// Bounds how long a withdrawn key is still trusted.
 const REFRESH_EVERY: Duration = Duration::from_secs(5 * 60);
@@ -142,8 +143,7 @@ impl Provider {
     }
 
     /// Keeps the keys current until cancelled.
-    pub async fn follow_keys(&self) {
-        let mut failures = 0;
+    pub async fn follow_keys(&self, task: &Task) {
         loop {
             let (keys, failure) = match self.fetch_keys().await {
                 Ok(keys) => (Arc::new(keys), None),
@@ -153,8 +153,12 @@ impl Provider {
                 let (code, why) = (codes::OIDC_UNAVAILABLE.id, failure.as_deref());
                 tracing::warn!(code, why, "failed to fetch the OIDC provider's keys");
             }
-            failures = if failure.is_some() { failures + 1 } else { 0 };
-            let interval = if failure.is_some() { RETRY.delay(failures, None) } else { REFRESH_EVERY };
+            let interval = if let Some(why) = &failure {
+                RETRY.delay(task.failed(why), None)
+            } else {
+                task.succeeded();
+                REFRESH_EVERY
+            };
             self.state.send_replace(Arc::new(State { keys, failure, verified: Mutex::default() }));
             tokio::time::sleep(REFRESH_PAUSE).await;
             drop(tokio::time::timeout(interval, self.refresh.notified()).await);

@@ -109,7 +109,7 @@ impl Supervisor {
         }));
     }
 
-    /// The handle with which a critical task reports its failures.
+    /// The handle with which a critical task or a subtask reports its failures.
     pub fn reporter(&self, name: &str) -> Task {
         self.registry.register(name)
     }

@@ -106,7 +106,7 @@ super::codes! { START_CODES
     Warning TASK_FAILING "OL-1028" "background task keeps failing" {
         "Every attempt of a background task has failed for at least 30 seconds. The message names the task and its last error."
         "Its work is delayed. The node keeps retrying, and the warning clears when an attempt succeeds."
-        "Fix the cause in the message, such as an unreachable backup store or a partition without a leader."
+        "Fix the cause in the message, such as an unreachable backup store or webhook, or a partition without a leader."
     }
     Warning CLOCK_JUMPED "OL-1030" "system clock jumped" {
         "The wall clock moved by more than half a second relative to the monotonic clock."
