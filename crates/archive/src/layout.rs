@@ -49,17 +49,22 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Checks that the store can be written, read, listed and cleaned up, and that it honours create-only puts.
+    /// Checks that the store can be written, overwritten, read and listed, and that it honours create-only puts.
     pub async fn probe(&self, nonce: u64) -> Result<(), Error> {
         let (path, first) = (format!("probes/{nonce:016x}"), Bytes::from_static(b"first"));
         self.store.create(&path, first.clone()).await?;
         let overwrote = self.store.create(&path, Bytes::from_static(b"second")).await?;
         let found = self.store.get(&path).await?;
-        let deleted = self.store.delete(&path).await;
+        let replaced = self.store.put(&path, first.clone()).await;
+        let deleted = match self.store.delete(&path).await {
+            // Only retention needs to delete.
+            Err(Error::Denied(_)) => Ok(()),
+            deleted => deleted,
+        };
         if overwrote || found != Some(first) {
             return Err(Error::NoCreateOnly);
         }
-        self.store.list("probes", "").await.and(deleted)
+        self.store.list_page("probes", "").await.and(replaced).and(deleted)
     }
 
     /// Reads and verifies an object; `None` if it does not exist.
@@ -86,7 +91,6 @@ impl Bucket {
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Listed>, Error> {
         let mut listed = self.store.list(folder, "").await?;
         listed.retain(|object| !object.name.starts_with('.'));
-        listed.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(listed)
     }
 

@@ -22,5 +22,5 @@ pub mod writer;
 
 pub use error::{Error, show_time};
 pub use layout::{Archive, Bucket, FOLDERS, descriptor_of};
-pub use store::{Listed, Store};
+pub use store::{ListPage, Listed, Store};
 pub use timeline::{Cut, RestoreRange, Timeline};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use archive::objects::{Descriptor, Head, LogEntry};
 use archive::stage::{Meter, stage_hub};
-use archive::{Archive, Bucket, Error, Listed, Store, Timeline, writer};
+use archive::{Archive, Bucket, Error, ListPage, Listed, Store, Timeline, writer};
 use bytes::Bytes;
 use engine::catalog::CreateHub;
 use engine::catalog::backup::BACKUP_SINCE;
@@ -26,6 +26,7 @@ use storage::tables::{Applied, Batch, Durability, Options, Tables};
 
 /// A reader that needs more requests is in an endless loop.
 const REQUESTS_MAX: u64 = 5_000;
+const PAGE_OBJECTS: usize = 3;
 
 pub(crate) type Objects = BTreeMap<String, Bytes>;
 
@@ -94,12 +95,12 @@ impl Store for MemoryStore {
         if is_refused { Ok(false) } else { self.put(path, bytes).await.map(|()| true) }
     }
 
-    async fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, Error> {
+    async fn list_page(&self, folder: &str, after: &str) -> Result<ListPage, Error> {
         let listed = |(path, bytes): (&String, &Bytes)| {
             let name = path.strip_prefix(folder)?.strip_prefix('/').filter(|name| *name > after)?;
             Some(Listed { name: name.to_owned(), bytes: bytes.len() as u64 })
         };
-        Ok(self.objects().iter().rev().filter_map(listed).collect())
+        Ok(ListPage::first(PAGE_OBJECTS, self.objects().iter().filter_map(listed)))
     }
 
     async fn delete(&self, path: &str) -> Result<(), Error> {

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use archive::{Error, Listed, Store};
+use archive::{Error, ListPage, Listed, Store};
 use bytes::Bytes;
 use platform::fault::SimEntropy;
 
 use super::tasks::until;
 use crate::cluster::queue::{MS, Micros};
 use crate::marks::Marks;
+
+/// Small, so that logs span several pages.
+const PAGE_OBJECTS: usize = 16;
 
 #[derive(Debug)]
 enum Write {
@@ -135,13 +138,13 @@ impl Store for SimStore {
         self.write(path, Write::Create(bytes)).await
     }
 
-    async fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, Error> {
+    async fn list_page(&self, folder: &str, after: &str) -> Result<ListPage, Error> {
         let prefix = format!("{folder}/");
         self.read(|objects| {
             let inside = objects.range(prefix.clone()..).map_while(|(path, bytes)| {
                 Some(Listed { name: path.strip_prefix(&prefix)?.to_owned(), bytes: bytes.len() as u64 })
             });
-            inside.filter(|object| object.name.as_str() > after).collect()
+            ListPage::first(PAGE_OBJECTS, inside.filter(|object| object.name.as_str() > after))
         })
         .await
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use archive::link::{
     Failure, Heartbeat, Host, HubState, Loss, LostRequest, Member, Record, StandbyCut, Transfer,
 };
-use archive::{Error, Listed, Store};
+use archive::{Error, ListPage, Store};
 use bytes::Bytes;
 use engine::partition::maintenance::{FROZEN_RESTORED, Operation};
 use engine::time::Timestamp;
@@ -38,8 +38,8 @@ impl Store for Connection {
         self.0.reach_store(self.1)?.create(path, bytes).await
     }
 
-    async fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, Error> {
-        self.0.reach_store(self.1)?.list(folder, after).await
+    async fn list_page(&self, folder: &str, after: &str) -> Result<ListPage, Error> {
+        self.0.reach_store(self.1)?.list_page(folder, after).await
     }
 
     async fn delete(&self, path: &str) -> Result<(), Error> {

@@ -1,18 +1,31 @@
 //! [`archive::Store`] on top of `object_store`, with bounded concurrency, deadlines and classified errors.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Error, Listed, Store};
+use archive::{Error, ListPage, Listed, Store};
 use bytes::Bytes;
-use futures_util::{TryFutureExt, TryStreamExt};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
 use super::Client;
 use super::limiter::RequestLimiter;
 
+/// Concurrent requests. Log segments are small, so a restore is bound by round trips.
+const REQUESTS_MAX: usize = 256;
+/// The most that S3 deletes in one request.
+const DELETE_BATCH: usize = 1_000;
+
+/// The client of a cloud store.
+pub(super) trait Remote: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Remote for T {}
+
 pub(super) struct Adapter {
-    store: Box<dyn ObjectStore>,
+    store: Arc<dyn ObjectStore>,
+    listings: Arc<dyn PaginatedListStore>,
     prefix: Path,
     limiter: RequestLimiter,
 }
@@ -25,8 +38,14 @@ impl std::fmt::Debug for Adapter {
 }
 
 impl Adapter {
-    pub(super) fn new(store: Box<dyn ObjectStore>, prefix: Path, request_timeout: Duration) -> Self {
-        Self { store, prefix, limiter: RequestLimiter::new(request_timeout) }
+    pub(super) fn new(store: Box<dyn Remote>, prefix: Path, request_timeout: Duration) -> Self {
+        let store: Arc<dyn Remote> = store.into();
+        Self {
+            listings: store.clone(),
+            store,
+            prefix,
+            limiter: RequestLimiter::new(REQUESTS_MAX, request_timeout),
+        }
     }
 
     /// `Path::from` escapes `..`, so a name from a caller or an object cannot leave the prefix.
@@ -58,13 +77,14 @@ impl Client for Adapter {
 #[async_trait::async_trait]
 impl Store for Adapter {
     async fn get(&self, path: &str) -> Result<Option<Bytes>, Error> {
-        let read = async {
-            match self.store.get(&self.path(path)).await {
+        let (store, path) = (Arc::clone(&self.store), self.path(path));
+        let read = async move {
+            match store.get(&path).await {
                 Err(object_store::Error::NotFound { .. }) => Ok(None),
                 found => found?.bytes().await.map(Some),
             }
         };
-        self.request(read).await
+        self.limiter.run_detached(read.map_err(|error| classify(&error))).await
     }
 
     async fn exists(&self, path: &str) -> Result<bool, Error> {
@@ -93,29 +113,47 @@ impl Store for Adapter {
         self.request(create).await
     }
 
-    async fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, Error> {
-        let mut objects = match after {
-            "" => self.store.list(Some(&self.path(folder))),
-            _ => self
-                .store
-                .list_with_offset(Some(&self.path(folder)), &self.path(&format!("{folder}/{after}"))),
-        };
-        let mut listed = Vec::new();
-        while let Some(object) = self.request(objects.try_next()).await? {
-            let name = object.location.filename().filter(|name| *name > after);
-            listed.extend(name.map(|name| Listed { name: name.to_owned(), bytes: object.size }));
+    async fn list_page(&self, folder: &str, after: &str) -> Result<ListPage, Error> {
+        let (prefix, mut page_token) = (format!("{}/", self.path(folder)), None);
+        let offset = (!after.is_empty()).then(|| format!("{prefix}{after}"));
+        // A store may return an empty page, or ignore the offset.
+        loop {
+            let options = PaginatedListOptions { offset: offset.clone(), page_token, ..Default::default() };
+            let page = self.request(self.listings.list_paginated(Some(&prefix), options)).await?;
+            let mut objects = Vec::new();
+            for object in page.result.objects {
+                let name = object.location.as_ref().strip_prefix(&prefix);
+                let name = name.filter(|name| *name > after && !name.contains('/'));
+                objects.extend(name.map(|name| Listed { name: name.to_owned(), bytes: object.size }));
+            }
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() || !objects.is_empty() {
+                objects.sort_by(|one, other| one.name.cmp(&other.name));
+                return Ok(ListPage { objects, is_last: page_token.is_none() });
+            }
         }
-        Ok(listed)
     }
 
     async fn delete(&self, path: &str) -> Result<(), Error> {
-        let delete = async {
-            match self.store.delete(&self.path(path)).await {
-                Err(object_store::Error::NotFound { .. }) => Ok(()),
-                deleted => deleted,
-            }
-        };
-        self.request(delete).await
+        self.delete_many(&[path.to_owned()]).await
+    }
+
+    async fn delete_many(&self, paths: &[String]) -> Result<(), Error> {
+        for batch in paths.chunks(DELETE_BATCH) {
+            let batch: Vec<_> = batch.iter().map(|path| Ok(self.path(path))).collect();
+            let mut outcomes = self.store.delete_stream(stream::iter(batch).boxed());
+            let delete = async move {
+                loop {
+                    match outcomes.next().await {
+                        Some(Ok(_) | Err(object_store::Error::NotFound { .. })) => {}
+                        Some(Err(error)) => return Err(error),
+                        None => return Ok(()),
+                    }
+                }
+            };
+            self.request(delete).await?;
+        }
+        Ok(())
     }
 }
 
@@ -159,8 +197,13 @@ mod tests {
 
     #[test]
     fn a_name_cannot_leave_the_prefix() {
-        let adapter =
-            Adapter::new(Box::new(object_store::memory::InMemory::new()), "a/b".into(), Duration::ZERO);
+        let store = object_store::aws::AmazonS3Builder::new()
+            .with_http_connector(super::super::http::Transport::new(Duration::ZERO))
+            .with_endpoint("http://127.0.0.1:1")
+            .with_access_key_id("test")
+            .with_secret_access_key("test")
+            .with_bucket_name("bucket");
+        let adapter = Adapter::new(Box::new(store.build().unwrap()), "a/b".into(), Duration::ZERO);
         assert_eq!(adapter.path("archives/../../x").as_ref(), "a/b/archives/%2E%2E/%2E%2E/x");
     }
 }

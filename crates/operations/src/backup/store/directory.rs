@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use archive::{Error, FOLDERS, Listed, Store};
+use archive::{Error, FOLDERS, ListPage, Listed, Store};
 use bytes::Bytes;
 use runtime::observe::codes;
 use runtime::tasks::propagate_panic;
@@ -27,6 +27,10 @@ use rustix::io::Errno;
 use super::Client;
 use super::limiter::RequestLimiter;
 
+/// Each concurrent request takes a thread.
+const REQUESTS_MAX: usize = 32;
+/// Every page reads all names in the folder, but the sizes of only this many.
+const PAGE_OBJECTS: usize = 4_096;
 /// A store has one of these folders. In 0.1.0 it has only the second until a hub is backed up.
 const MARKERS: [&str; 2] = ["archives", "probes"];
 const READ: OFlags = OFlags::RDONLY.union(OFlags::CLOEXEC);
@@ -50,7 +54,7 @@ enum Existing {
 
 impl Directory {
     pub(super) fn new(path: &Path, request_timeout: Duration) -> Self {
-        let limiter = RequestLimiter::new(request_timeout);
+        let limiter = RequestLimiter::new(REQUESTS_MAX, request_timeout);
         Self { path: path.into(), limiter, is_restricted: AtomicBool::new(false) }
     }
 
@@ -62,13 +66,14 @@ impl Directory {
     ) -> Result<T, Error> {
         // This escapes `..`, so a name from a caller or an object cannot leave the directory.
         let (path, escaped) = (Arc::clone(&self.path), object_store::path::Path::from(object));
-        let request = async {
+        let shown = self.path.join(object);
+        let request = async move {
             let outcome = tokio::task::spawn_blocking(move || work(&path, escaped.as_ref())).await;
             propagate_panic(outcome)
                 .unwrap_or_else(|| Err(io::Error::other("the node is stopping")))
-                .map_err(|error| classify(&self.path.join(object), &error))
+                .map_err(|error| classify(&shown, &error))
         };
-        self.limiter.run(request).await
+        self.limiter.run_detached(request).await
     }
 
     async fn write(&self, object: &str, bytes: Bytes, existing: Existing) -> Result<bool, Error> {
@@ -129,7 +134,7 @@ impl Store for Directory {
         self.write(object, bytes, Existing::Keep).await
     }
 
-    async fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, Error> {
+    async fn list_page(&self, folder: &str, after: &str) -> Result<ListPage, Error> {
         let after = after.to_owned();
         self.request(folder, move |path, folder| Root::open(path)?.list(folder, &after)).await
     }
@@ -196,22 +201,31 @@ impl<'a> Root<'a> {
         Ok(bytes.into())
     }
 
-    fn list(&self, folder: &str, after: &str) -> io::Result<Vec<Listed>> {
-        let mut listed = Vec::new();
+    fn list(&self, folder: &str, after: &str) -> io::Result<ListPage> {
+        let (mut names, mut objects) = (Vec::new(), Vec::new());
         let Some(folder) = if_found(fs::openat(&self.fd, folder, FOLDER, Mode::empty()))? else {
-            return Ok(listed);
+            return Ok(ListPage { objects, is_last: true });
         };
         for entry in Dir::read_from(&folder)? {
             if let Ok(name) = entry?.file_name().to_str()
                 && name > after
                 && !name.contains('#')
-                && let Some(stat) = if_found(fs::statat(&folder, name, AtFlags::empty()))?
-                && FileType::from_raw_mode(stat.st_mode) != FileType::Directory
             {
-                listed.push(Listed { name: name.to_owned(), bytes: stat.st_size.unsigned_abs() });
+                names.push(name.to_owned());
             }
         }
-        Ok(listed)
+        names.sort_unstable();
+        for name in names {
+            if objects.len() == PAGE_OBJECTS {
+                return Ok(ListPage { objects, is_last: false });
+            }
+            if let Some(stat) = if_found(fs::statat(&folder, &name, AtFlags::empty()))?
+                && FileType::from_raw_mode(stat.st_mode) != FileType::Directory
+            {
+                objects.push(Listed { name, bytes: stat.st_size.unsigned_abs() });
+            }
+        }
+        Ok(ListPage { objects, is_last: true })
     }
 
     /// Opens a folder, after durably creating it and its parents if necessary.

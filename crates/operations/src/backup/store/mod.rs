@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use object_store::RetryConfig;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::{ObjectStore, RetryConfig};
 use platform::{Disk, Mode};
 use procedures::OperationError;
 use procedures::uploader::MOUNT_ADVICE;
@@ -106,7 +106,7 @@ fn build(
         }};
     }
     let [aws, azure, google] = PREFIXES;
-    let store: Box<dyn ObjectStore> = match &location.backend {
+    let store: Box<dyn adapter::Remote> = match &location.backend {
         Backend::Directory(path) => return Ok(Arc::new(Directory::new(path, config.request_timeout))),
         Backend::S3(name) => {
             Box::new(configure!(AmazonS3Builder::from_env(), aws).with_bucket_name(name).build()?)
