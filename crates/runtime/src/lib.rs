@@ -12,6 +12,7 @@ pub mod retry;
 pub mod tasks;
 #[doc(hidden)]
 pub mod testing;
+pub mod text;
 pub mod transport;
 pub mod values;
 pub mod webhook;
