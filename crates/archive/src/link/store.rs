@@ -48,6 +48,15 @@ impl LinkStore {
         }
     }
 
+    /// The error for a store without a record that a cluster has seen. Records are never deleted, so it is another store.
+    pub fn not_found(&self) -> Error {
+        let hub = &self.hub;
+        Error::Unavailable(format!(
+            "it lacks the current link record of task hub {hub}, so another store or an older copy is in its place; \
+             check the mount or the endpoint. If the store is lost, run `outlast link delete {hub} --force`"
+        ))
+    }
+
     /// The newest record, by a listing.
     pub async fn newest(&self) -> Result<Option<Record>, Error> {
         match self.bucket.list_indexes(&self.path("records")).await?.into_keys().next_back() {
@@ -61,7 +70,7 @@ impl LinkStore {
     /// The known record must still exist. Otherwise an unmounted directory would seem to confirm it.
     pub async fn read_on(&self, known: u64) -> Result<Record, Error> {
         let mut next = self.record(known + 1).await?;
-        let mut record = self.record(known).await?.ok_or_else(|| Error::Missing(self.record_path(known)))?;
+        let mut record = self.record(known).await?.ok_or_else(|| self.not_found())?;
         while let Some(newer) = next.filter(|_| record.state() != State::Ended) {
             next = self.record(newer.number + 1).await?;
             record = newer;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::Error;
 use archive::link::{LinkStore, Record, State};
 use node::Hub;
 use partition::link_gate::GateState;
@@ -63,5 +62,5 @@ async fn read(service: &BackupService, hub: &str, state: &GateState) -> Result<R
             return Ok(record);
         }
     }
-    Ok(store.newest().await?.ok_or_else(|| Error::Missing(format!("links/{hub}/records")))?)
+    Ok(store.newest().await?.ok_or_else(|| store.not_found())?)
 }
