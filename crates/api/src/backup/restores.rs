@@ -194,7 +194,7 @@ pub struct Restore {
     pub replaced: Option<String>,
     /// Progress of the current attempt.
     pub progress: BackupProgress,
-    /// Why the restore failed.
+    /// Why the restore failed or, in the state `staging`, why it is paused (OL-6041).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<Warning>,
     /// The caller who started it.

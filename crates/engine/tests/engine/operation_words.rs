@@ -166,6 +166,7 @@ fn restore(line: &Line<'_>) -> Command {
         "progress" => RestoreStep::Progress(Transferred { bytes: 1, total: 2 }),
         "commit" => RestoreStep::Commit(Founding { adopted, digests: vec![42] }),
         "abort" => RestoreStep::Abort(line.value("why")),
+        "pause" => RestoreStep::Pause(line.value("why")),
         "close" => RestoreStep::Close(()),
         other => panic!("no restore step {other:?}"),
     };
@@ -270,6 +271,7 @@ pub(crate) fn show(machine: &Machine, subject: &str) -> String {
         "restores" => lines(&machine.see(backups).restores, |it| {
             format!("restore {} {} {:?} attempt={}", it.id, it.hub.name, it.stage(), it.attempt)
         }),
+        "restore-errors" => lines(&machine.see(backups).restores, |it| format!("{} {:?}", it.id, it.error)),
         "links" => lines(&machine.see(backups).links, |it| {
             format!(
                 "link {} reserved={} record={} {:?} {:?}",

@@ -60,6 +60,7 @@ pub fn progress(Transferred { bytes, total }: Transferred, elapsed: Duration) ->
 pub fn restore(job: &RestoreJob) -> api::Restore {
     let (began, updated): (_, engine::time::Timestamp) = (job.began.into(), job.updated.into());
     let (state, elapsed) = match job.stage() {
+        RestoreStage::Staging if !job.error.is_empty() => (RestoreState::Staging, Duration::ZERO),
         RestoreStage::Staging => (RestoreState::Staging, updated.since(began)),
         RestoreStage::Done => (RestoreState::Done, Duration::ZERO),
         RestoreStage::Aborting => (RestoreState::Aborting, Duration::ZERO),

@@ -46,8 +46,11 @@ pub(crate) async fn cancel(id: u32, global: &Global) -> Result<Exit, Failed> {
 
 async fn wait(client: &Client, id: u32, global: &Global) -> Result<Document<api::Restore>, Failed> {
     let describe = |job: &api::Restore| {
+        let paused = job.error.as_ref().filter(|_| job.state == RestoreState::Staging);
+        let progress =
+            paused.map_or_else(|| transferred(&job.progress), |it| format!("{} {}", it.code, it.detail));
         (!matches!(job.state, RestoreState::Done | RestoreState::Failed))
-            .then(|| format!("{} {}: {}", cell::plain(&job.state), job.hub, transferred(&job.progress)))
+            .then(|| format!("{} {}: {progress}", cell::plain(&job.state), job.hub))
     };
     follow_job(client, || api::show_restore(id), describe, global).await.map_err(|failed| {
         failed

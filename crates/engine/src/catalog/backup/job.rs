@@ -106,7 +106,7 @@ pub struct RestoreJob {
     /// Progress of the current attempt.
     #[prost(message, required, tag = "11")]
     pub transferred: Transferred,
-    /// Why the restore was aborted.
+    /// Why the restore was aborted or, while it is staging, why it is paused.
     #[prost(string, tag = "12")]
     pub error: String,
     /// The caller who started it.
@@ -169,7 +169,7 @@ pub struct UpdateRestore {
     #[prost(uint64, tag = "2")]
     pub attempt: u64,
     /// Absent if a later version wrote the entry.
-    #[prost(oneof = "RestoreStep", tags = "3, 4, 5, 6, 7")]
+    #[prost(oneof = "RestoreStep", tags = "3, 4, 5, 6, 7, 20")]
     pub step: Option<RestoreStep>,
 }
 
@@ -191,6 +191,9 @@ pub enum RestoreStep {
     /// Ends an aborted job after its freeze was cleared.
     #[prost(message, tag = "7")]
     Close(()),
+    /// Reports why staging waits for the store; empty when it continues.
+    #[prost(string, tag = "20")]
+    Pause(String),
 }
 
 /// What the staged tables contain.
@@ -205,12 +208,21 @@ pub struct Founding {
 }
 
 impl UpdateRestore {
+    /// The cluster version that introduced the step.
+    pub fn since(&self) -> u32 {
+        const PAUSE_SINCE: u32 = 6;
+        if matches!(self.step, Some(RestoreStep::Pause(_))) { PAUSE_SINCE } else { super::BACKUP_SINCE }
+    }
+
     /// The audit event of a step that decides the outcome. The words never change.
     pub(in crate::catalog) fn audit_text(&self) -> Option<AuditText> {
         let operation = match self.step.as_ref()? {
             RestoreStep::Commit(_) => AdminOp::FinishRestore,
             RestoreStep::Abort(_) => AdminOp::AbortRestore,
-            RestoreStep::Assign(_) | RestoreStep::Progress(_) | RestoreStep::Close(()) => return None,
+            RestoreStep::Assign(_)
+            | RestoreStep::Progress(_)
+            | RestoreStep::Pause(_)
+            | RestoreStep::Close(()) => return None,
         };
         Some((operation, self.id.to_string(), String::new()))
     }

@@ -60,9 +60,10 @@ impl State<'_> {
         };
         let is_allowed = match step {
             RestoreStep::Assign(_) => job.is_running(),
-            RestoreStep::Progress(_) | RestoreStep::Commit(_) | RestoreStep::Abort(_) => {
-                job.stage() == RestoreStage::Staging
-            }
+            RestoreStep::Progress(_)
+            | RestoreStep::Pause(_)
+            | RestoreStep::Commit(_)
+            | RestoreStep::Abort(_) => job.stage() == RestoreStage::Staging,
             RestoreStep::Close(()) => job.stage() == RestoreStage::Aborting,
         };
         if !is_allowed || update.attempt != job.attempt {
@@ -73,10 +74,12 @@ impl State<'_> {
                 (job.node, job.attempt, job.transferred) = (*node, job.attempt + 1, Transferred::default());
             }
             RestoreStep::Progress(transferred) => job.transferred = *transferred,
+            RestoreStep::Pause(why) => job.error.clone_from(why),
             RestoreStep::Commit(founding) => {
                 if let Some(refusal) = self.found(&job, founding)? {
                     return Ok(Reply::Refused(refusal));
                 }
+                job.error.clear();
                 job.digests.clone_from(&founding.digests);
                 job.set_stage(RestoreStage::Done);
             }

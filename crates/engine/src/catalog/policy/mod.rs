@@ -146,7 +146,7 @@ impl Command {
 
             Self::SetBackup(it) => it.audit_text().into(),
             Self::BeginRestore(it) => it.audit_text().into(),
-            Self::UpdateRestore(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE),
+            Self::UpdateRestore(it) => Policy::job_step(it.audit_text(), it.since()),
             Self::ChangeLink(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE),
             Self::SetRecoveryPolicy(it) => Policy::of(it.policy.operation(), &it.hub, &it.policy.to_string()),
             Self::BeginRecovery(it) => Policy::of(Op::BeginRecovery, &it.name, &format!("plan {}", it.plan)),

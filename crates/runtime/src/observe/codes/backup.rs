@@ -104,7 +104,7 @@ super::codes! { BACKUP_CODES
     Warning RESTORE_STALLED "OL-6041" "restore is waiting for its backup store" {
         "The store is unavailable or does not respond, or the node that stages the restore lacks credentials or the encryption key."
         "The restore continues when the cause is fixed. A hub that it replaces stays frozen meanwhile."
-        "Fix the cause that `outlast backup restores` shows, or end the restore with `outlast backup cancel ID`."
+        "Fix the cause that `outlast backup restores ID` shows, or end the restore with `outlast backup cancel ID`."
     }
     Warning BACKUP_NOT_PRUNED "OL-6042" "backup retention cannot delete" {
         "The node's credentials may not delete objects, or the store has locked them."
