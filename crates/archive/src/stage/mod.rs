@@ -5,6 +5,7 @@
 
 mod entries;
 pub mod recovery;
+pub mod salvage;
 pub mod standby;
 mod table;
 
@@ -43,7 +44,13 @@ impl Meter {
         Transferred { bytes: self.bytes.load(Ordering::Relaxed), total: self.total.load(Ordering::Relaxed) }
     }
 
-    fn advance(&self, bytes: u64) {
+    /// Adds to the total.
+    pub fn expect(&self, bytes: u64) {
+        self.total.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Adds to the bytes so far.
+    pub fn advance(&self, bytes: u64) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 }

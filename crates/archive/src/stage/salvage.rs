@@ -1,0 +1,241 @@
+//! Reads what is intact of one partition's archive, and reports what is not.
+//!
+//! Only damage is stepped over. Any other failure of the store is returned, because a retry may find the data.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use engine::catalog::backup::CutPoint;
+use engine::id::LogId;
+use engine::partition::command::{Command, Entry};
+use engine::partition::effect::{Effect, Reply};
+use engine::partition::maintenance::{Maintain, Operation};
+use engine::partition::view;
+use engine::time::Timestamp;
+use futures_util::future::try_join_all;
+use platform::Disk;
+
+use super::{Entries, Meter, Source, StagedTable};
+use crate::layout::parse_index;
+use crate::objects::{Manifest, Page};
+use crate::partition_log::PartitionLog;
+use crate::{Archive, Error};
+
+/// An index beyond the end of every log.
+pub const LOG_END: u64 = 1 << 61;
+const CONCURRENT_PAGES: usize = 8;
+
+/// Separates damage, in the inner result, from the failures that end an operation.
+fn damage<T>(outcome: Result<T, Error>) -> Result<Result<T, Error>, Error> {
+    match outcome {
+        Err(error) if !error.is_damage() => Err(error),
+        outcome => Ok(outcome),
+    }
+}
+
+async fn snapshots(archive: &Archive, partition: u32) -> Result<Vec<u64>, Error> {
+    let listed = archive.bucket.list_indexes(&archive.partition_path(partition, "snapshots")).await?;
+    Ok(listed.into_keys().collect())
+}
+
+/// The entries of a range up to the first damaged segment.
+#[derive(Debug)]
+struct IntactEntries<'a> {
+    archive: &'a Archive,
+    partition: u32,
+    meter: &'a Meter,
+    /// Index of the entry returned last, and of the last one wanted.
+    range: (u64, u64),
+    entries: Option<Entries<'a>>,
+    damage: Option<Error>,
+}
+
+impl<'a> IntactEntries<'a> {
+    fn new(archive: &'a Archive, partition: u32, range: (u64, u64), meter: &'a Meter) -> Self {
+        Self { archive, partition, meter, range, entries: None, damage: None }
+    }
+
+    async fn read(&mut self) -> Result<Option<(LogId, Option<Entry>)>, Error> {
+        let entries = match self.entries.take() {
+            Some(entries) => entries,
+            None => Entries::open(self.archive, self.partition, self.range, self.meter).await?,
+        };
+        self.entries.insert(entries).next_entry().await
+    }
+
+    async fn next(&mut self) -> Result<Option<(LogId, Option<Entry>)>, Error> {
+        while self.range.0 < self.range.1 {
+            match damage(self.read().await)? {
+                Ok(entry) => {
+                    self.range.0 += 1;
+                    return Ok(entry);
+                }
+                // Segments are fetched ahead, so intact ones may precede the one that failed.
+                Err(error) => {
+                    let first = if let Error::Missing(path) | Error::Corrupt { path, .. } = &error {
+                        path.rsplit('/').next().and_then(parse_index)
+                    } else {
+                        None
+                    };
+                    self.range.1 = first.filter(|it| *it <= self.range.1).map_or(0, |it| it - 1);
+                    (self.entries, self.damage) = (None, Some(error));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// How far a partition can be restored.
+#[derive(Debug, Clone, Default)]
+pub struct IntactEnd {
+    /// `None` if no snapshot is usable.
+    pub last: Option<LogId>,
+    /// The time of the last command through `last`, or zero if none was read.
+    pub at: Timestamp,
+    /// Why `last` is not the requested entry.
+    pub damage: Option<Error>,
+}
+
+/// Reads every object that a restore of one partition through `index` needs, and moves back from damaged ones.
+pub async fn intact_end(archive: &Archive, partition: u32, index: u64) -> Result<IntactEnd, Error> {
+    let (mut end, meter) = (IntactEnd::default(), Meter::default());
+    let mut candidates = snapshots(archive, partition).await?;
+    candidates.retain(|it| *it <= index);
+    while let (None, Some(snapshot)) = (end.last, candidates.pop()) {
+        end.damage = damage(read_snapshot(archive, partition, snapshot).await)?.err();
+        if end.damage.is_none() {
+            let mut entries = IntactEntries::new(archive, partition, (snapshot - 1, index), &meter);
+            while let Some((id, entry)) = entries.next().await? {
+                (end.last, end.at) = (Some(id), entry.map_or(end.at, |it| it.at.into()));
+            }
+            end.damage = entries.damage;
+        }
+    }
+    Ok(end)
+}
+
+async fn read_snapshot(archive: &Archive, partition: u32, index: u64) -> Result<(), Error> {
+    let (manifest, _) = archive.bucket.read::<Manifest>(&archive.manifest_path(partition, index)).await?;
+    let paths = Vec::from_iter(manifest.pages.iter().map(|name| archive.page_path(partition, name)));
+    for some in paths.chunks(CONCURRENT_PAGES) {
+        let reads: Vec<_> = some.iter().map(|path| archive.bucket.read::<Page>(path)).collect();
+        try_join_all(reads).await?;
+    }
+    Ok(())
+}
+
+/// The first and the last index of a partition's archived log, as far as its segments show them.
+async fn extent(archive: &Archive, partition: u32) -> Result<(u64, u64), Error> {
+    let mut log = PartitionLog::load(archive, partition).await?;
+    let (mut first, mut last) = (LOG_END, 0);
+    while let Some(end) = log.at_or_before(first - 1).await? {
+        (first, last) = (end.run, last.max(end.index));
+    }
+    Ok((first, if log.check_end(last).is_ok() { last } else { LOG_END }))
+}
+
+/// A cursor over a partition's commands that keeps the state before each. After a gap it resumes at the next snapshot.
+#[derive(Debug)]
+pub struct LogScan<'a> {
+    entries: IntactEntries<'a>,
+    file: (&'a Arc<dyn Disk>, &'a Path),
+    snapshots: Vec<u64>,
+    last: u64,
+    /// Whether the next entry should be the one that started the archive.
+    expects_start: bool,
+    /// The state at the cursor, or at a later snapshot if no earlier one is usable.
+    pub table: Option<StagedTable>,
+    /// Describes the entries that could not be read.
+    pub gaps: Vec<String>,
+}
+
+impl<'a> LogScan<'a> {
+    /// The entries after `after`, through `last`. 0 and [`LOG_END`] stand for the ends of the archive.
+    pub async fn open(
+        (archive, partition): (&'a Archive, u32),
+        (after, last): (u64, u64),
+        file: (&'a Arc<dyn Disk>, &'a Path),
+        meter: &'a Meter,
+    ) -> Result<Self, Error> {
+        let (first, end) = damage(extent(archive, partition).await)?.unwrap_or((1, LOG_END));
+        let range = (if after == 0 { first - 1 } else { after }, if last == LOG_END { end } else { last });
+        let mut scan = Self {
+            entries: IntactEntries::new(archive, partition, range, meter),
+            file,
+            snapshots: snapshots(archive, partition).await?,
+            last: range.1,
+            expects_start: after == 0,
+            table: None,
+            gaps: Vec::new(),
+        };
+        if end == 0 {
+            scan.gaps.push("the store holds none of its log".to_owned());
+        } else {
+            scan.stage().await?;
+        }
+        Ok(scan)
+    }
+
+    async fn stage(&mut self) -> Result<(), Error> {
+        let IntactEntries { archive, partition, meter, range: (position, _), .. } = self.entries;
+        let base = self.snapshots.partition_point(|it| *it <= position).saturating_sub(1);
+        self.table = None;
+        for &snapshot in &self.snapshots[base..] {
+            let point = CutPoint { snapshot, index: snapshot.max(position) };
+            if let Ok(source) = damage(Source::open(archive, partition, point, meter).await)?
+                && let Ok(table) = damage(source.stage(self.file.0, self.file.1).await)?
+            {
+                self.table = Some(table);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The next command. The caller must [`apply`](Self::apply) it before it asks for another.
+    pub async fn next_entry(&mut self) -> Result<Option<(LogId, Entry)>, Error> {
+        loop {
+            while let Some((id, entry)) = self.entries.next().await? {
+                let Some(entry) = entry else { continue };
+                let is_start = matches!(
+                    entry.command,
+                    Some(Command::Maintain(Maintain { operation: Some(Operation::Configure(_)), .. }))
+                );
+                if std::mem::take(&mut self.expects_start) && !is_start {
+                    self.gaps.push(format!("the entries before {} are not in the store", id.index));
+                }
+                return Ok(Some((id, entry)));
+            }
+            let Some(error) = self.entries.damage.take() else { return Ok(None) };
+            let IntactEntries { archive, partition, meter, range: (position, _), .. } = self.entries;
+            let next = self.snapshots.iter().copied().find(|it| position < *it && *it <= self.last);
+            let through = next.map_or_else(|| "on".to_owned(), |it| format!("to {it}"));
+            self.gaps.push(format!("the entries from {} {through} cannot be read: {error}", position + 1));
+            let Some(next) = next else { return Ok(None) };
+            self.entries = IntactEntries::new(archive, partition, (next, self.last), meter);
+            self.expects_start = false;
+            self.stage().await?;
+        }
+    }
+
+    /// The state just before an entry that is not applied yet, if a snapshot leads to it.
+    pub fn state_before(&mut self, id: LogId) -> Option<&mut StagedTable> {
+        self.table.as_mut().filter(|it| it.applied().index < id.index)
+    }
+
+    /// Whether the entry is a request that took effect; `None` without the state before it.
+    pub fn apply(&mut self, id: LogId, entry: &Entry) -> Result<Option<bool>, Error> {
+        let Some(table) = self.state_before(id) else { return Ok(None) };
+        let digest = table.view(view::meta)?.digest;
+        let effects = table.replay(id, Some(entry))?;
+        let is_accepted = effects.iter().any(|it| matches!(it, Effect::Reply(reply) if took_effect(reply)));
+        // A deduplicated retry repeats the first reply, but changes no row.
+        Ok(Some(is_accepted && table.view(view::meta)?.digest != digest))
+    }
+}
+
+/// Whether a reply confirms a change.
+pub fn took_effect(reply: &Reply) -> bool {
+    matches!(reply, Reply::Done | Reply::Started { .. } | Reply::Purged { count: 1.. })
+}
