@@ -50,12 +50,32 @@ pub struct BrokenRelations {
     pub count: usize,
     /// The first 1,000. Repaired ones make room for the rest.
     pub relations: Vec<BrokenRelation>,
+    /// How many effects of finished work may be half applied.
+    #[serde(default)]
+    pub lost_effect_count: usize,
+    /// The first 1,000 of those. They stay listed after a repair.
+    #[serde(default)]
+    pub lost_effects: Vec<BrokenRelation>,
+    /// What the scan cannot find.
+    #[serde(default)]
+    pub unknown: Vec<String>,
+}
+
+/// Something that an operation does not bring back, or cannot know.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Omission {
+    /// What is affected, and why.
+    pub problem: String,
+    /// A shell command that brings it back or shows it, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
 }
 
 /// A relation of which one side was lost.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct BrokenRelation {
-    /// `lost_child`, `lost_parent`, `lost_lock`, `lost_lock_request`, `orphaned_lock` or `lost_call`.
+    /// `lost_child`, `lost_parent`, `lost_lock`, `lost_lock_request`, `orphaned_lock` or `lost_call`. Among lost
+    /// effects: `lost_effect`, or `lost_cause` with an entity as `instance`.
     pub kind: String,
     /// The parent, lock holder or caller.
     pub instance: String,
@@ -64,7 +84,7 @@ pub struct BrokenRelation {
     pub other: Option<String>,
     /// The consequence.
     pub problem: String,
-    /// A shell command that resolves it once the hub is thawed.
+    /// A shell command that resolves it once the hub is thawed. For a lost effect, one that shows it.
     pub remedy: String,
 }
 

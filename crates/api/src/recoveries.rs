@@ -117,6 +117,9 @@ pub struct Recovery {
     /// What the operator should do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// What the backup store knows and the survivors of a cluster recovery did not. Absent from lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed: Vec<crate::Omission>,
 }
 
 /// The stages of a recovery.

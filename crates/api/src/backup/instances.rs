@@ -92,3 +92,41 @@ pub struct InstanceRestore {
     /// IDs of its sub-orchestrations. Each needs a restore of its own if it was purged.
     pub children: Vec<String>,
 }
+
+/// Request to restore everything that was purged in an interval, other than by retention.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PurgedRestoreRequest {
+    /// Start of the interval.
+    pub since: String,
+    /// End of the interval, inclusive. By default now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+    /// Only IDs with this prefix. One that starts with `@` selects deleted entities instead of instances.
+    #[serde(default)]
+    pub prefix: String,
+    /// Count what would be restored, and change nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The preview or receipt of an undone purge.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct PurgedRestore {
+    /// The resolved start of the interval.
+    pub since: String,
+    /// Its resolved end.
+    pub until: String,
+    /// Instances that were purged in it, including sub-orchestrations.
+    pub purged: u64,
+    /// Those that were restored, or that a dry run would restore.
+    pub restored: u64,
+    /// Those that the hub already has again.
+    pub present: u64,
+    /// Those that cannot be restored.
+    pub failed: u64,
+    /// The first 1,000 of those.
+    pub failures: Vec<crate::Omission>,
+    /// Parts of the interval that the store does not hold. They may contain any number of purges.
+    pub unknown: Vec<crate::Omission>,
+}

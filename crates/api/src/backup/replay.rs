@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::BackupTask;
 use crate::client::operations;
 use crate::keyword::keywords;
+use crate::{BackupTask, LostRequest, Omission};
 
 operations! {
     /// Starts a task that lists archived client commands and resubmits them.
@@ -53,7 +53,7 @@ keywords!(ReplayKind {
 #[serde(deny_unknown_fields, default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReplayRequest {
-    /// Start of the window, exclusive. By default the exact point to which the hub was restored.
+    /// Start of the window, exclusive. By default the window holds what the last restore or recovery rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
     /// End of the window, inclusive. By default the end of the archive.
@@ -62,7 +62,7 @@ pub struct ReplayRequest {
     /// Backup location. Requires `since`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// Archive ID. Requires `since`.
+    /// Read only this archive. Without `since`, the part of it that the hub lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<String>,
     /// Selects what a failover lost, by the number of its receipt. Excludes `since`.
@@ -76,7 +76,7 @@ pub struct ReplayRequest {
     pub instances: Vec<String>,
     /// Only these kinds. By default `start`, `raise` and `signal`.
     pub kinds: Vec<ReplayKind>,
-    /// Only the commands at these positions.
+    /// Only the commands at these positions, or in ranges such as `3.1207-1300`.
     pub positions: Vec<String>,
     /// Also resubmit commands whose original the receiving hub already contains.
     pub again: bool,
@@ -89,7 +89,7 @@ pub struct ReplayRequest {
 pub struct ReplayReceipt {
     /// The task hub that receives the commands.
     pub hub: String,
-    /// Archive ID.
+    /// The first archive of the window.
     pub archive: String,
     /// The resolved start of the window, if the request had one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,12 +100,38 @@ pub struct ReplayReceipt {
     pub other_kinds: u64,
     /// In order of submission.
     pub commands: Vec<ReplayedCommand>,
+    /// Whether `unsupported` and `unknown` are empty, and no command failed.
+    #[serde(default)]
+    pub complete: bool,
+    /// Requests in the window that cannot be replayed, such as transactions and schedule changes.
+    #[serde(default)]
+    pub unsupported: Vec<LostRequest>,
+    /// Parts of the window that the store does not hold. They may contain any number of requests.
+    #[serde(default)]
+    pub unknown: Vec<Omission>,
+    /// Branches outside the window that an earlier restore or recovery discarded.
+    #[serde(default)]
+    pub left_out: Vec<DiscardedBranch>,
+    /// Reasons why a command may take effect twice, or although its original did not.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}
+
+/// The part of an archive that a task hub no longer descends from.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct DiscardedBranch {
+    /// Archive ID.
+    pub archive: String,
+    /// Its client requests, including any that were replayed before. Null if the number is unknown.
+    pub requests: Option<u64>,
+    /// A shell command that lists them.
+    pub remedy: String,
 }
 
 /// One archived command.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct ReplayedCommand {
-    /// Partition and log index in the archive, such as `3.1207`.
+    /// Partition and log index in the archive, such as `3.1207`; in a later archive, `ARCHIVE:3.1207`.
     pub position: String,
     /// Time of the original.
     pub at: String,
@@ -128,7 +154,7 @@ pub struct ReplayedCommand {
 pub enum ReplayOutcome {
     /// Not submitted, because this is a dry run or the replay stopped earlier.
     Pending,
-    /// Not submitted, because the hub contains the original.
+    /// Not submitted, because the hub contains the original, a retry of it or an earlier replay.
     Present,
     /// The hub applied it.
     Applied,

@@ -99,6 +99,9 @@ pub struct BackupTaskResult {
     /// The preview or receipt of an instance restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instance: Option<crate::InstanceRestore>,
+    /// The preview or receipt of an undone purge.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub purged: Option<crate::PurgedRestore>,
     /// The preview or receipt of a replay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replay: Option<crate::ReplayReceipt>,

@@ -1,7 +1,7 @@
 //! Executes recovery policies on the catalog leader: recovers after `quorum_loss_wait`, and asks data-loss handlers.
 //!
 //! It keeps no state that another leader would need. An automatic recovery never attests a node dead, never raises the
-//! cluster version and never accepts a single copy.
+//! cluster version, never accepts a single copy, and waits for a backup store that may hold later writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
 use super::decision::{decision, record};
-use super::{handler, plan, start, volatile};
+use super::plan::plan_for;
+use super::{handler, start, volatile};
 use crate::backup::ObjectStores;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -108,8 +109,7 @@ async fn recover(
     by: &str,
 ) -> Result<(), OperationError> {
     let request = RecoverRequest { partitions, ..RecoverRequest::default() };
-    let mut plan = Box::pin(plan(stores, &request, &hub.name)).await?;
-    plan.job.set_trigger(Trigger::Automatic);
+    let plan = plan_for(Trigger::Automatic, stores, &request, &hub.name).await?;
     Box::pin(start(stores.node(), &plan, by)).await.map(drop)
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use archive::stage::recovery::SealedLog;
 use engine::catalog::HubView;
+use engine::catalog::backup::RestoreStage;
 use engine::id::{HubId, Lineage, NodeId};
 use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
@@ -71,6 +72,11 @@ impl RecoveryHost for JobHost {
 
     async fn freezes(&self, (hub, partition): Group) -> Result<Vec<String>, Unavailable> {
         Ok(self.hub(hub)?.maintenance(partition).await?.state.freezes)
+    }
+
+    async fn is_replaced(&self, hub: HubId) -> Result<bool, Unavailable> {
+        let restores = self.node.catalog().backups().await?.restores;
+        Ok(restores.iter().any(|it| it.replaces == hub.0 && it.stage() != RestoreStage::Failed))
     }
 
     async fn voters(&self, group: Group) -> Result<usize, Unavailable> {

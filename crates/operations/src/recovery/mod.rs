@@ -2,11 +2,12 @@
 //!
 //! `plan` forecasts a recovery and records it in the catalog. `runner` executes this node's share of every job, through
 //! `host` and `sealed_logs`. `receipt` describes jobs, and `parked` resolves the messages that they leave in doubt.
-//! `decision` and `relations` deal with data loss. `automatic` applies a hub's `policy` and asks its `handler`.
+//! `decision`, `relations` and `effects` deal with data loss. `automatic` applies a hub's `policy` and asks its `handler`.
 //! The job's state machine is `engine::catalog::recovery`.
 
 mod automatic;
 mod decision;
+mod effects;
 mod handler;
 mod host;
 mod parked;
@@ -22,6 +23,7 @@ pub use decision::decide;
 pub use parked::{parked_messages, resolve_parked};
 pub use plan::{Plan, plan, start};
 pub use policy::{describe_policy, plan_policies, set_policy};
+pub(crate) use receipt::plan_again;
 pub use receipt::receipt;
 pub use relations::broken_relations;
 pub use runner::spawn;

@@ -8,17 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::RecoverRequest;
-use engine::catalog::recovery::{PartitionRecovery, RECOVERY_SINCE, RecoveryJob, Selection, Trigger};
+use engine::catalog::recovery::{
+    PartitionRecovery, RECOVERY_SINCE, RecoveryJob, RecoveryStage, Selection, Trigger,
+};
 use engine::catalog::{AdminOp, Command, HubView, NodeState, NodeView, RaiseEdition, Refusal};
-use engine::id::{LogId, NodeId, PartitionId};
-use engine::recovery::{Loss, Survivors};
+use engine::id::{NodeId, PartitionId};
+use engine::recovery::{Evidence, Loss, Survivors};
 use futures_util::future::BoxFuture;
 use node::catalog::access::{audit_event, audited};
 use node::catalog::layout::Layout;
 use node::replicas::evidence::Collected;
 use node::{HubError, Node};
 use procedures::OperationError;
-use procedures::recovery::archived;
+use procedures::recovery::{Check, select};
 use runtime::observe::codes;
 
 use crate::admin::lookup::find_node;
@@ -60,6 +62,15 @@ pub fn plan<'a>(
     request: &'a RecoverRequest,
     name: &'a str,
 ) -> BoxFuture<'a, Result<Plan, OperationError>> {
+    plan_for(Trigger::Operator, stores, request, name)
+}
+
+pub(super) fn plan_for<'a>(
+    trigger: Trigger,
+    stores: &'a Arc<ObjectStores>,
+    request: &'a RecoverRequest,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Plan, OperationError>> {
     Box::pin(async move {
         let node = stores.node();
         // Jobs first: if one founds its lineage in between, the layout shows it.
@@ -81,25 +92,17 @@ pub fn plan<'a>(
         let groups = Vec::from_iter((0..hub.partitions).map(|it| (hub.id, PartitionId(it))));
         let collected = node.collect_evidence(&groups, EVIDENCE_WAIT).await;
         let situation = Situation { layout: &layout, hub, jobs: &jobs, collected };
-        let partitions = situation.check_partitions(&request.partitions)?;
+        let partitions = situation.check_partitions(request)?;
         let mut job = situation.job(node, request, &partitions)?;
-        let ends = archived(&JobHost::new(stores), hub, &jobs, &partitions).await;
-        let unreadable = ends
-            .as_ref()
-            .err()
-            .map(|why| format!("The backup is not used, and may hold later writes: {why}."));
-        for partition in partitions {
-            let end = ends.as_ref().ok().and_then(|ends| ends.get(&partition).copied());
-            let selection = situation.forecast(partition, end).map_err(|why| {
-                let backup =
-                    ends.as_ref().err().map_or_else(|| "no backup helps".to_owned(), ToString::to_string);
-                OperationError::Coded(
-                    &codes::RECOVERY_NO_SOURCE,
-                    format!("cannot recover {name}/{partition}: {why}; {backup}"),
-                )
-            })?;
-            job.partitions.push(PartitionRecovery::planned(partition, selection));
+        job.set_trigger(trigger);
+        job.partitions = partitions.iter().map(|it| situation.as_if_sealed(*it)).collect();
+        let (selections, unreadable) =
+            Box::pin(select(&JobHost::new(stores), hub, (&job, &jobs), Check::Ends)).await?;
+        for (part, selection) in job.partitions.iter_mut().zip(selections) {
+            *part = situation.forecast(part.partition, selection)?;
         }
+        let unreadable =
+            unreadable.map(|why| format!("The backup is not used, and may hold later writes: {why}."));
         situation.check_copies(request)?;
         job.plan = hash(&job, layout.cluster_settings.edition());
         if request.plan.as_ref().is_some_and(|approved| *approved != job.plan) {
@@ -142,12 +145,12 @@ impl Situation<'_> {
             .collect()
     }
 
-    fn survivors(&self, partition: u32, archive: Option<LogId>) -> Survivors {
+    fn survivors(&self, partition: u32) -> Survivors {
         let partition = PartitionId(partition);
         Survivors::new(
             self.layout.lineage(self.hub, partition),
             self.collected.of((self.hub.id, partition)),
-            archive,
+            None,
         )
     }
 
@@ -157,9 +160,9 @@ impl Situation<'_> {
     }
 
     /// The request must name exactly the partitions without a quorum, since every other one must report its cursors.
-    fn check_partitions(&self, requested: &[u32]) -> Result<BTreeSet<u32>, OperationError> {
+    fn check_partitions(&self, request: &RecoverRequest) -> Result<BTreeSet<u32>, OperationError> {
         let (requested, HubView { name, partitions, .. }) =
-            (BTreeSet::from_iter(requested.iter().copied()), self.hub);
+            (BTreeSet::from_iter(request.partitions.iter().copied()), self.hub);
         if requested.last().is_none_or(|last| last >= partitions) {
             return Err(refused(format!("name partitions of {name:?} from 0 to {}", partitions - 1)));
         }
@@ -171,7 +174,7 @@ impl Situation<'_> {
         }
         let is_sealed = |partition| self.unfinished().is_some_and(|job| job.partition(partition).is_some());
         let lost = BTreeSet::from_iter(
-            (0..*partitions).filter(|it| is_sealed(*it) || !self.survivors(*it, None).has_quorum()),
+            (0..*partitions).filter(|it| is_sealed(*it) || !self.survivors(*it).has_quorum()),
         );
         if let Some(healthy) = requested.difference(&lost).next() {
             let why = format!("{name}/{healthy} has a quorum: its reachable replicas can elect a leader");
@@ -179,8 +182,10 @@ impl Situation<'_> {
         }
         if lost != requested {
             return Err(refused(format!(
-                "one plan must cover every partition of {name:?} without a quorum; run `outlast partition recover {name} {}`",
-                joined(&lost, " ")
+                "one plan must cover every partition of {name:?} without a quorum; run `outlast partition recover {name} {}{}{}`",
+                joined(&lost, " "),
+                joined(request.dead.iter().map(|it| format!(" --dead {}", api::shell_word(it))), ""),
+                if request.accept_single_copy { " --accept-single-copy" } else { "" }
             )));
         }
         Ok(lost)
@@ -208,6 +213,7 @@ impl Situation<'_> {
             lost: lost.iter().map(|it| it.0).collect(),
             dead: dead.iter().map(|it| it.0).collect(),
             accept_single_copy: request.accept_single_copy,
+            volatile: self.hub.volatile,
             ..RecoveryJob::default()
         })
     }
@@ -265,21 +271,32 @@ impl Situation<'_> {
         Ok(())
     }
 
-    fn forecast(&self, partition: u32, archive: Option<LogId>) -> Result<Selection, String> {
-        let founders = Vec::from_iter(self.eligible().filter(|it| !it.witness).map(|it| it.id));
-        let fallback = founders.iter().copied().cycle().nth(partition as usize);
-        let decision = match (self.survivors(partition, archive).assume_sealed().decide(), fallback) {
-            (Err(why), Some(founder)) if self.hub.volatile && why.lacks_rows() => {
-                return Ok(Selection::empty(founder, self.layout.lineage(self.hub, PartitionId(partition))));
-            }
-            (decision, _) => decision.map_err(|why| why.to_string())?,
-        };
+    /// A partition with its survivors, and the node that would stage its backup; node 0 if none may.
+    fn as_if_sealed(&self, partition: u32) -> PartitionRecovery {
+        let founders = Vec::from_iter(self.eligible().filter(|it| !it.witness).map(|it| it.id.0));
+        let founder = founders.iter().copied().cycle().nth(partition as usize).unwrap_or(0);
         let replicas = self.collected.of((self.hub.id, PartitionId(partition)));
-        let selection = Selection::new(&decision, replicas, fallback.unwrap_or(NodeId(0)));
-        if selection.from_archive && fallback.is_none() {
-            return Err("no running node may hold its rows".to_owned());
+        PartitionRecovery {
+            replicas: replicas.iter().map(|it| Evidence { sealed: true, ..it.clone() }).collect(),
+            ..PartitionRecovery::planned(partition, Selection { founder, ..Selection::default() })
         }
-        Ok(selection)
+    }
+
+    fn forecast(&self, partition: u32, selection: Selection) -> Result<PartitionRecovery, OperationError> {
+        if selection.founder == 0 {
+            let why =
+                format!("cannot recover {}/{partition}: no running node may hold its rows", self.hub.name);
+            return Err(OperationError::Coded(&codes::RECOVERY_NO_SOURCE, why));
+        }
+        // A plan reads only the ends of the backup. A job that stopped has read all of it, and may have found damage.
+        let stopped = self.unfinished().filter(|job| job.stage() == RecoveryStage::AwaitingApproval);
+        let checked =
+            stopped.and_then(|job| job.partition(partition)).map(|it| it.selected.clone()).filter(|it| {
+                selection.from_archive
+                    && it.is_worse_than(&selection)
+                    && self.collected.reported.contains(&NodeId(it.founder))
+            });
+        Ok(PartitionRecovery::planned(partition, checked.unwrap_or(selection)))
     }
 
     fn warnings(&self, job: &RecoveryJob) -> Vec<String> {
@@ -288,7 +305,10 @@ impl Situation<'_> {
         let warnings = [
             Some("Recovery cannot be undone. If the lost nodes can return with their data, wait for them.".to_owned()),
             (job.loss() != Loss::Impossible).then(|| {
-                format!("The partitions stay frozen until you run `outlast recovery decide {name} <keep|restore>`.")
+                format!("The partitions stay frozen until you run `outlast recovery decide {name} keep`, or restore the hub.")
+            }),
+            (job.loss() != Loss::Impossible).then(|| {
+                "Not brought back: an unknown number of writes after the kept entries, and writes queued on the lost nodes.".to_owned()
             }),
             (!dead.is_empty()).then(|| {
                 format!("You attest that {dead} can never run again. They are removed, with any writes queued on them.")

@@ -60,6 +60,7 @@ pub fn receipt(job: &RecoveryJob, layout: &Layout) -> api::Recovery {
         decided_at: decision.map(|it| time(it.at)),
         next: next_step(job, blocked.is_some()),
         blocked,
+        missed: Vec::new(),
     }
 }
 
@@ -102,16 +103,32 @@ fn missing_node(job: &RecoveryJob, layout: &Layout) -> Option<String> {
     Some(format!("waiting for {}, which is unreachable", node_name(layout, down.0)))
 }
 
+/// The command whose plan takes over from a job, with the choices that the job was started with.
+pub(crate) fn plan_again(job: &RecoveryJob) -> String {
+    let mut command = format!("outlast partition recover {}", job.name);
+    command.extend(job.partitions.iter().map(|it| format!(" {}", it.partition)));
+    // An offline recovery has expelled its dead nodes, and lists none as lost.
+    let dead = job.lost.iter().zip(&job.lost_nodes).filter(|(id, _)| job.dead.contains(id));
+    command.extend(dead.map(|(_, name)| format!(" --dead {}", api::shell_word(name))));
+    command.extend(job.accept_single_copy.then_some(" --accept-single-copy"));
+    command
+}
+
 fn next_step(job: &RecoveryJob, is_blocked: bool) -> Option<String> {
-    let (name, numbers) =
-        (&job.name, Vec::from_iter(job.partitions.iter().map(|it| it.partition.to_string())));
-    let again = format!("outlast partition recover {name} {}", numbers.join(" "));
+    let (name, again) = (&job.name, plan_again(job));
     match job.stage() {
         RecoveryStage::AwaitingApproval => Some(format!("review the new plan: {again}")),
         RecoveryStage::AwaitingDecision if job.decision.is_some() => {
             Some(format!("outlast recovery decide {name} restore"))
         }
-        RecoveryStage::AwaitingDecision => Some(format!("outlast recovery decide {name} <keep|restore>")),
+        RecoveryStage::AwaitingDecision if job.backup.is_enabled() => Some(format!(
+            "run `outlast recovery decide {name} keep` or `outlast recovery decide {name} restore`"
+        )),
+        RecoveryStage::AwaitingDecision => Some(format!("outlast recovery decide {name} keep")),
+        RecoveryStage::Done if job.backup.is_enabled() && job.loss() != Loss::Impossible => Some(format!(
+            "list the lost requests that the backup holds: outlast backup replay {name} --archive {} --dry-run",
+            job.backup.archive
+        )),
         RecoveryStage::Replicating => Some(format!(
             "if `outlast cluster plan` cannot place more replicas, add nodes or run: outlast recovery decide {name} keep --accept-single-copy"
         )),

@@ -9,7 +9,9 @@ use futures_util::future::{BoxFuture, try_join_all};
 use node::{Hub, HubError, Node};
 use partition::messages::Unavailable;
 
-const LISTED_MAX: usize = 1_000;
+use super::effects::add_lost_effects;
+
+pub(super) const LISTED_MAX: usize = 1_000;
 /// A scan of a running hub can miss a message in transit. Only what every scan finds is reported.
 const SCANS: usize = 3;
 
@@ -35,7 +37,14 @@ pub fn broken_relations<'a>(
             }
         }
         let relations = found.iter().take(LISTED_MAX).map(|it| describe(it, name)).collect();
-        Ok(BrokenRelations { schema: SCHEMA, count: found.len(), relations })
+        let mut report =
+            BrokenRelations { schema: SCHEMA, count: found.len(), relations, ..BrokenRelations::default() };
+        if !recovered.is_empty() {
+            let mut jobs = node.catalog().recoveries().await?;
+            jobs.retain(|job| job.hub == view.id.0 && job.has_founded());
+            Box::pin(add_lost_effects(&hub, &jobs, &mut report)).await?;
+        }
+        Ok(report)
     })
 }
 
@@ -44,9 +53,14 @@ async fn scan(hub: &Hub) -> Result<BTreeSet<Broken>, Unavailable> {
     Ok(broken(try_join_all(reads).await?.into_iter().flatten().collect()))
 }
 
+/// A command on an instance or entity. Further flags can follow, unless the id looks like one.
+pub(super) fn command(verb: &str, hub: &str, id: &str) -> String {
+    format!("outlast {verb} --hub {hub} {}{}", if id.starts_with('-') { "-- " } else { "" }, shell_word(id))
+}
+
 fn describe(Broken { kind, fact }: &Broken, hub: &str) -> BrokenRelation {
     let (instance, other) = (&fact.instance, &fact.other);
-    let command = |verb: &str, id: &str| format!("outlast {verb} --hub {hub} -- {}", shell_word(id));
+    let command = |verb: &str, id: &str| command(verb, hub, id);
     let terminate = command("instance terminate", instance);
     let (kind, problem, remedy) = match kind {
         Breakage::LostChild => (

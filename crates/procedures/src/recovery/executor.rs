@@ -1,17 +1,17 @@
 //! Turns each task of a recovery into the step that reports its result.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use engine::catalog::HubView;
+use engine::catalog::backup::RestoreJob;
 use engine::catalog::recovery::{CursorReport, RecoveryJob, RecoveryStep, SealReport, Selections, Task};
 use engine::id::{Lineage, NodeId, PartitionId};
 use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_SUPERSEDED, Operation};
 use engine::serving::Group;
 use futures_util::future::try_join_all;
 use partition::messages::Unavailable;
-use runtime::observe::codes;
 
-use super::{RecoveryHost, blocked, report, staging};
+use super::{Check, RecoveryHost, blocked, report, select, staging};
 use crate::{OperationError, Progress};
 
 /// One round of one job.
@@ -59,23 +59,7 @@ impl<H: RecoveryHost> Executor<'_, H> {
 
     async fn select(&self) -> Result<Selections, OperationError> {
         let (job, hub) = (self.job, HubView { backup: self.job.backup.clone(), ..self.view.clone() });
-        let numbers: BTreeSet<u32> = job.partitions.iter().map(|it| it.partition).collect();
-        let ends = match staging::archived(self.host, &hub, self.jobs, &numbers).await {
-            Err(error) if job.partitions.iter().any(|it| it.approved.from_archive) => return Err(error),
-            ends => ends.ok(),
-        };
-        let mut partitions = Vec::new();
-        for part in &job.partitions {
-            let end = ends.as_ref().and_then(|ends| ends.get(&part.partition).copied());
-            let mut selection = job.select(part, end).map_err(|why| {
-                OperationError::Coded(
-                    &codes::RECOVERY_NO_SOURCE,
-                    format!("partition {}: {why}", part.partition),
-                )
-            })?;
-            selection.reason.extend(ends.is_none().then_some("; the backup could not be read"));
-            partitions.push(selection);
-        }
+        let (partitions, _) = Box::pin(select(self.host, &hub, (job, self.jobs), Check::Objects)).await?;
         Ok(Selections { partitions })
     }
 
@@ -115,7 +99,13 @@ impl<H: RecoveryHost> Executor<'_, H> {
                 self.host.propose(group, Operation::Freeze(reason.clone())).await?;
             }
             for reason in self.host.freezes(group).await? {
-                if reason == self.job.freeze_reason() || RecoveryJob::has_released(self.jobs, &reason) {
+                // The kept log may end in the freeze of a restore that was aborted, or lost with the catalog.
+                let is_stale =
+                    RestoreJob::frozen_by(&reason).is_some() && !self.host.is_replaced(group.0).await?;
+                if is_stale
+                    || reason == self.job.freeze_reason()
+                    || RecoveryJob::has_released(self.jobs, &reason)
+                {
                     self.host.propose(group, Operation::Thaw(reason)).await?;
                 }
             }

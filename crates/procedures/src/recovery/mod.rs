@@ -3,6 +3,7 @@
 //! The job's state machine, which decides what is due, is `engine::catalog::recovery`.
 
 mod executor;
+mod selection;
 mod staging;
 
 use std::collections::BTreeSet;
@@ -10,7 +11,7 @@ use std::collections::BTreeSet;
 use archive::stage::recovery::SealedLog;
 use engine::catalog::recovery::{RecoveryJob, RecoveryStep};
 use engine::catalog::{HubView, Refusal, Reply};
-use engine::id::{Lineage, NodeId};
+use engine::id::{HubId, Lineage, NodeId};
 use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
 use engine::serving::{Group, Lineages};
@@ -21,7 +22,7 @@ use partition::messages::Unavailable;
 use runtime::observe::codes;
 
 use self::executor::Executor;
-pub use self::staging::archived;
+pub use self::selection::{Check, select, select_with};
 use crate::{Host, OperationError, Progress};
 
 /// Tasks of one job that run at once. Each staged table caches about 50 MiB.
@@ -52,6 +53,8 @@ pub trait RecoveryHost: Host {
     async fn cursors(&self, group: Group) -> Result<Vec<Cursors>, Unavailable>;
     /// A partition's freeze reasons, by a quorum read.
     async fn freezes(&self, group: Group) -> Result<Vec<String>, Unavailable>;
+    /// Whether a restore that this catalog knows is replacing the hub, or has replaced it.
+    async fn is_replaced(&self, hub: HubId) -> Result<bool, Unavailable>;
     /// The number of voters that a partition's leader reports.
     async fn voters(&self, group: Group) -> Result<usize, Unavailable>;
     /// Makes every partition of a hub with a backup upload to the hub's new archive.

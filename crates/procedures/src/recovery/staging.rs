@@ -3,51 +3,20 @@
 //! The table gets the name under which the node opens it only when it is complete and closed. A repeated task
 //! therefore never writes to a file that is already a replica.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::time::Duration;
 
+use archive::Error;
 use archive::stage::recovery::{self, SealedLog};
 use archive::stage::{Meter, Source, StagedTable};
-use archive::{Archive, Error};
-use engine::catalog::HubView;
 use engine::catalog::recovery::{AdoptedTable, CursorReport, PartitionRecovery, RecoveryJob};
-use engine::id::{HubId, Lineage, LogId, NodeId, PartitionId};
+use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::serving::Group;
-use futures_util::future::try_join_all;
 use node::replicas::seal_files::SealFiles;
 use storage::tables::snapshot;
 
 use super::{RecoveryHost, blocked};
-use crate::host::{staged_files, unless};
-use crate::{Host, OperationError, Work};
-
-/// After this long the store counts as unavailable, so that its outage does not prevent a recovery.
-const ARCHIVE_WAIT: Duration = Duration::from_secs(20);
-
-/// The last restorable entry of each partition whose current lineage is in the hub's archive.
-pub async fn archived(
-    host: &impl Host,
-    hub: &HubView,
-    jobs: &[RecoveryJob],
-    partitions: &BTreeSet<u32>,
-) -> Result<BTreeMap<u32, LogId>, OperationError> {
-    if !hub.backup.is_enabled() {
-        return Ok(BTreeMap::new());
-    }
-    let (archive, mut reads) = (&Archive::of(hub, host.bucket(&hub.backup.url)?), Vec::new());
-    for &partition in partitions {
-        let mut closed_by = jobs.iter().filter(|job| job.has_founded() && job.backup.archive == archive.id);
-        if !closed_by.any(|job| job.partition(partition).is_some()) {
-            reads.push(async move {
-                recovery::last_archived(archive, partition).await.map(|end| Some((partition, end?)))
-            });
-        }
-    }
-    let ends = unless(host.sleep(ARCHIVE_WAIT), try_join_all(reads)).await;
-    let ends = ends.ok_or_else(|| Error::Unavailable(format!("no response within {ARCHIVE_WAIT:?}")))??;
-    Ok(ends.into_iter().flatten().collect())
-}
+use crate::host::staged_files;
+use crate::{OperationError, Work};
 
 /// Downloads the entries that another replica, such as a witness, adds to the selected rows.
 async fn fetch_tail(

@@ -93,7 +93,11 @@ fn check(cluster: &Cluster<'_>, job: &RecoveryJob, part: &PartitionRecovery) -> 
     let (state, world) = (cluster.state(), &mut *cluster.run.world());
     let old = &world.checkers.references[part.partition as usize];
     let kept = kept_through(old, &state.replayed[&(part.partition, part.selected.last)], index - 1);
-    known_commits_are_kept(old, kept, part, state.archived[&part.partition])?;
+    // A consistent cut leaves out archived entries, reports that, and needs no channel repair.
+    let is_cut = job.partitions.len() == job.lineages.len()
+        && job.partitions.iter().all(|it| it.selected.from_archive && it.repairs.is_empty())
+        && part.selected.loss() == Loss::Certain;
+    known_commits_are_kept(old, kept, part, if is_cut { 0 } else { state.archived[&part.partition] })?;
     receipt_is_honest(old, kept, part)?;
     lineage_is_fresh((old, &state.placements[&partition]), (&first.meta, &placement))?;
     let is_possible = part.selected.loss() == Loss::Possible;

@@ -8,7 +8,7 @@ use archive::stage::recovery::SealedLog;
 use archive::{Archive, Bucket};
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::catalog::{Command, HubView, Reply};
-use engine::id::{Lineage, NodeId};
+use engine::id::{HubId, Lineage, NodeId};
 use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
 use engine::serving::{Group, Lineages};
@@ -150,6 +150,11 @@ impl RecoveryHost for SimHost<'_> {
     }
 
     /// Until nodes have the new placement, only a leader of the old lineage could respond.
+    /// This workload restores no hub.
+    async fn is_replaced(&self, _hub: HubId) -> Result<bool, Unavailable> {
+        Ok(false)
+    }
+
     async fn voters(&self, (_, partition): Group) -> Result<usize, Unavailable> {
         let (founded, world) =
             (self.cluster.state().placements[&partition].founded, self.cluster.run.world());

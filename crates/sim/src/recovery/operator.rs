@@ -9,6 +9,7 @@ use engine::catalog::recovery::{
 };
 use engine::id::{Lineage, NodeId, PartitionId};
 use engine::recovery::{Evidence, Refusal, Survivors};
+use procedures::recovery::{Check, select_with};
 
 use super::cluster::{CATALOG_GROUP, Cluster, Fate, index_of};
 use super::disaster;
@@ -101,10 +102,10 @@ async fn begin(cluster: &Cluster<'_>, outages: Vec<Outage>) -> Result<(), Violat
         match (Survivors::new(Lineage(1), &replicas, archived).assume_sealed().decide(), fallback) {
             (Ok(decision), Some(fallback)) => {
                 cluster.state().archived.entry(partition).or_insert(archived.map_or(0, |it| it.index));
-                job.partitions.push(PartitionRecovery::planned(
-                    partition,
-                    Selection::new(&decision, &replicas, fallback),
-                ));
+                let mut part =
+                    PartitionRecovery::planned(partition, Selection::new(&decision, &replicas, fallback));
+                part.replicas.extend(replicas.into_iter().map(|it| Evidence { sealed: true, ..it }));
+                job.partitions.push(part);
             }
             (Ok(_) | Err(Refusal::OnlyWitness | Refusal::NoData), _) => {
                 run.world().marks.reach("recovery refused for lack of data");
@@ -116,6 +117,13 @@ async fn begin(cluster: &Cluster<'_>, outages: Vec<Outage>) -> Result<(), Violat
             }
         }
     }
+    if cluster.is_archived {
+        let selections = select_with(&run.archive, &job, &[], Check::Ends).await.map_err(failed)?;
+        for (part, selection) in job.partitions.iter_mut().zip(selections) {
+            *part = PartitionRecovery::planned(part.partition, selection);
+        }
+    }
+    job.partitions.iter_mut().for_each(|part| part.replicas.clear());
     let ids = |fates: &[Fate]| Vec::from_iter(cluster.nodes(fates).into_iter().map(|node| node_id(node).0));
     job.lost = ids(&[Fate::Isolated, Fate::Down, Fate::Dead]);
     let lost: BTreeSet<_> = job.lost.iter().copied().map(NodeId).collect();

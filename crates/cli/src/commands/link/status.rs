@@ -37,8 +37,8 @@ const RECEIPT: &[Column<LinkReceipt>] = &[
     column("COMPLETE THROUGH", |it, _| cell::plain(&it.complete_through)),
     column("LOST REQUESTS", |it, _| match it.lost {
         Some(lost) if it.complete => lost.to_string(),
+        Some(0) | None => "unknown".to_owned(),
         Some(lost) => format!("at least {lost}"),
-        None => "unknown".to_owned(),
     }),
 ];
 

@@ -82,7 +82,7 @@ impl Decide {
             _ => {
                 let why =
                     format!("recovery {} takes no decision in stage {}", job.id, cell::plain(&job.stage));
-                let next = job.next.unwrap_or_else(|| {
+                let next = job.next.filter(|_| job.stage != RecoveryStage::Done).unwrap_or_else(|| {
                     format!("to go back to the backup: outlast hub restore {name} --replace")
                 });
                 Err(Failed::new(Exit::RefusedForSafety, &codes::RECOVERY_REFUSED, why).next(next))

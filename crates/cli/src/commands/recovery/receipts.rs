@@ -74,13 +74,18 @@ async fn broken_relations(
 }
 
 fn relations_text(broken: &api::BrokenRelations) -> String {
+    let entry =
+        |it: &api::BrokenRelation| format!("  {}\n    {}", cell::plain(&it.problem), cell::plain(&it.remedy));
     let mut lines = vec![format!("\nBroken relations: {}", broken.count)];
-    lines.extend(
-        broken
-            .relations
-            .iter()
-            .map(|it| format!("  {}\n    {}", cell::plain(&it.problem), cell::plain(&it.remedy))),
-    );
+    lines.extend(broken.relations.iter().map(entry));
+    if !broken.unknown.is_empty() {
+        lines.push(match broken.lost_effect_count {
+            0 => "\nLost effects: unknown".to_owned(),
+            count => format!("\nLost effects: {count} to check"),
+        });
+        lines.extend(broken.lost_effects.iter().map(entry));
+        lines.extend(broken.unknown.iter().map(|it| format!("  {}", cell::plain(it))));
+    }
     lines.join("\n") + "\n"
 }
 

@@ -92,7 +92,9 @@ impl Recover {
         let receipt = receipts::wait(&client, id, global).await?;
         receipts::print(&receipt, global).await?;
         let why = match receipt.stage {
-            RecoveryStage::AwaitingApproval => "the sealed replicas hold less than the plan said",
+            RecoveryStage::AwaitingApproval => {
+                "the sealed replicas or the backup hold less than the plan said"
+            }
             RecoveryStage::Superseded => {
                 "another recovery took over, or the task hub was replaced or removed"
             }

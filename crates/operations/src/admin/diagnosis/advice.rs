@@ -157,8 +157,7 @@ fn of_recovery(job: &RecoveryJob) -> NextStep {
         );
         (state, format!("outlast recovery decide {hub} keep"))
     } else if job.stage() == RecoveryStage::AwaitingApproval {
-        let numbers = Vec::from_iter(job.partitions.iter().map(|it| it.partition.to_string())).join(" ");
-        ("needs a new plan".to_owned(), format!("outlast partition recover {hub} {numbers}"))
+        ("needs a new plan".to_owned(), crate::recovery::plan_again(job))
     } else {
         ("is running".to_owned(), format!("outlast recovery show {id}"))
     };

@@ -74,10 +74,10 @@ fn of_job(job: &RecoveryJob) -> (&'static codes::Code, String) {
             format!("recovery {id} of hub {hub} is at stage {stage}{cause}"),
         );
     }
-    let next = format!("outlast recovery decide {hub} <keep|restore>");
+    let next = format!("outlast recovery decide {hub} keep");
     (
         &codes::DATA_LOSS_UNDECIDED,
-        format!("data loss is {} after recovery {id}{cause}; frozen until `{next}`", job.loss()),
+        format!("data loss is {} after recovery {id}{cause}; frozen until `{next}` or a restore", job.loss()),
     )
 }
 

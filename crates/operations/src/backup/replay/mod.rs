@@ -111,6 +111,7 @@ impl BackupService {
                 archived_through: show_time(end.at),
                 other_kinds,
                 commands: found.into_iter().map(|it| it.listed).collect(),
+                ..ReplayReceipt::default()
             })
         })
     }

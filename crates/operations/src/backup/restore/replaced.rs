@@ -10,7 +10,7 @@ use std::time::Duration;
 use engine::catalog::backup::RestoreJob;
 use engine::catalog::{HubView, Lease};
 use engine::id::{HubId, NodeId, PartitionId};
-use engine::partition::maintenance::{Barrier, Operation};
+use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation};
 use engine::recovery::Survivors;
 use futures_util::future::join_all;
 use node::catalog::layout::Layout;
@@ -18,8 +18,9 @@ use partition::messages::Unavailable;
 use platform::Disk;
 use procedures::OperationError;
 use procedures::restore::RestoreHost;
+use runtime::observe::codes;
 
-use crate::backup::{JobHost, manage};
+use crate::backup::{JobHost, awaits_takeover, manage};
 
 /// How long a replacement waits for the old hub's last entries to be archived. That hub keeps them in any case.
 const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(30);
@@ -50,16 +51,17 @@ impl JobHost {
         Ok(Outage { partitions: groups.into_iter().map(|group| group.1).collect(), lost })
     }
 
-    /// Checks that the hub can be stopped. Returns a warning if that takes a fence.
+    /// Checks that the hub can be stopped. Warns of a fence, and of writes that no replay can bring back.
     pub(super) async fn check_replaceable(
         &self,
         view: &HubView,
         layout: &Layout,
-    ) -> Result<Option<String>, OperationError> {
+    ) -> Result<Vec<String>, OperationError> {
         let (Outage { partitions, lost }, name) = (self.outage(view, layout).await?, &view.name);
         let numbers = Vec::from_iter(partitions.iter().map(ToString::to_string)).join(" ");
+        let mut warnings = Vec::from_iter(self.unarchived_writes(view).await?);
         if partitions.is_empty() || !self.node.is_one_of_several() {
-            return Ok(None);
+            return Ok(warnings);
         }
         if !self.node.unfenceable(layout, &lost).is_empty() {
             return Err(OperationError::RestoreRefused(format!(
@@ -67,8 +69,26 @@ impl JobHost {
                  run `outlast partition recover {name} {numbers}` first, or restore under another name with --as"
             )));
         }
-        Ok(Some(format!(
+        warnings.push(format!(
             "Partitions without a quorum ({numbers}) are fenced. To use the replaced hub again, you must recover them."
+        ));
+        Ok(warnings)
+    }
+
+    async fn unarchived_writes(&self, view: &HubView) -> Result<Option<String>, OperationError> {
+        let status = manage::status(&self.node, &view.name).await?;
+        let cause = match status.problem {
+            _ if status.freezes.contains(FROZEN_RESTORED) => return Ok(None),
+            _ if !view.backup.is_enabled() => "its backup is disabled".to_owned(),
+            Some((_, cause)) if status.rpo != Some(Duration::ZERO) => cause,
+            _ if status.rpo.is_none_or(|rpo| rpo > self.node.config().backup.interval * 2) => {
+                "its uploads are behind".to_owned()
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(format!(
+            "An unknown number of its latest writes are not in the backup ({cause}). Unless they are uploaded, a replay \
+             cannot bring them back, and they remain only in the replaced hub."
         )))
     }
 
@@ -106,13 +126,14 @@ impl RestoreHost for JobHost {
         let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
         if view.backup.is_enabled() && outage.partitions.is_empty() {
             let (_, hub) = self.node.current_hub(&view.name).await?;
-            drop(
-                tokio::time::timeout(
-                    LAST_UPLOAD_WAIT,
-                    manage::archive_barrier(&view, &hub, Barrier::default()),
-                )
-                .await,
-            );
+            // `backup replay` reports an archive that does not end with the freeze.
+            let upload = manage::archive_barrier(&view, &hub, Barrier::default());
+            if !awaits_takeover(&view, &hub).await?
+                && !matches!(tokio::time::timeout(LAST_UPLOAD_WAIT, Box::pin(upload)).await, Ok(Ok(_)))
+            {
+                let code = codes::BACKUP_LAGGING.id;
+                tracing::warn!(code, hub = view.name, "the last writes of a replaced hub are not archived");
+            }
         }
         Ok(outage.partitions.is_empty())
     }

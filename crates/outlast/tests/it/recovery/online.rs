@@ -122,7 +122,7 @@ fn from_a_lagging_survivor(cluster: &mut Cluster) {
     cluster.kill(survivor);
     std::fs::remove_file(&staging).unwrap();
     cluster.start_again(survivor);
-    assert!(waiting.succeeded().contains("outlast recovery decide orders <keep|restore>"));
+    assert!(waiting.succeeded().contains("outlast recovery decide orders keep"));
 
     let server = cluster.nodes[other].server();
     let missing = check_receipt(server, &before);

@@ -1,0 +1,223 @@
+//! Chooses each partition's data among its sealed replicas and the hub's archive.
+//!
+//! Damage shortens what the archive offers. Any other failure of the store is returned, and the caller decides whether
+//! the recovery may continue without the archive.
+
+use std::time::Duration;
+
+use archive::stage::recovery::last_archived;
+use archive::stage::salvage::{IntactEnd, LOG_END, intact_end};
+use archive::stage::{Entries, Meter};
+use archive::{Archive, Error, Timeline};
+use engine::catalog::HubView;
+use engine::catalog::recovery::{PartitionRecovery, RecoveryJob, Selection, Trigger};
+use engine::id::LogId;
+use engine::recovery::Loss;
+use futures_util::future::try_join_all;
+use runtime::observe::codes;
+
+use crate::host::unless;
+use crate::{Host, OperationError};
+
+/// How long an operator waits for the store, so that its outage does not prevent a recovery.
+const ARCHIVE_WAIT: Duration = Duration::from_secs(20);
+const CONCURRENT_PARTITIONS: usize = 4;
+
+/// How much of the archive a selection reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Check {
+    /// The end of each log, for a plan.
+    Ends,
+    /// Every object that the chosen data needs.
+    Objects,
+}
+
+/// Selects the data of all partitions of `job`, which is or follows one of `jobs`. Also returns why the backup could
+/// not be read. That fails an automatic recovery, unless the replicas prove that it loses nothing.
+pub async fn select(
+    host: &impl Host,
+    hub: &HubView,
+    (job, jobs): (&RecoveryJob, &[RecoveryJob]),
+    check: Check,
+) -> Result<(Vec<Selection>, Option<OperationError>), OperationError> {
+    let of_replicas: Result<Vec<_>, _> = job.partitions.iter().map(|it| choose(job, it, None)).collect();
+    if !hub.backup.is_enabled() {
+        return Ok((of_replicas?, None));
+    }
+    let with_archive = async {
+        let archive = Archive::of(hub, host.bucket(&hub.backup.url)?);
+        if job.trigger() == Trigger::Operator {
+            let reading = Box::pin(select_with(&archive, job, jobs, Check::Ends));
+            let forecast = unless(host.sleep(ARCHIVE_WAIT), reading).await;
+            let forecast =
+                forecast.ok_or_else(|| Error::Unavailable(format!("no response within {ARCHIVE_WAIT:?}")))?;
+            if check == Check::Ends {
+                return forecast;
+            }
+        }
+        Box::pin(select_with(&archive, job, jobs, check)).await
+    };
+    let error = match with_archive.await {
+        Ok(selections) => return Ok((selections, None)),
+        Err(error) if error.code() == &codes::RECOVERY_NO_SOURCE => return Err(error),
+        Err(error) => error,
+    };
+    let mut selections = of_replicas.map_err(|why| no_source(format!("{why}; {error}")))?;
+    if must_wait(job, &selections) && error.code() != &codes::BACKUP_FORKED {
+        let why = format!("the backup may hold later writes than the surviving replicas: {error}");
+        return Err(OperationError::Coded(error.code(), why));
+    }
+    for selection in selections.iter_mut().filter(|it| it.loss() != Loss::Impossible) {
+        selection.reason += "; the backup could not be read, and may hold later writes";
+    }
+    Ok((selections, Some(error)))
+}
+
+/// Whether continuing from the replicas would risk more than an operator has accepted, or will review.
+fn must_wait(job: &RecoveryJob, of_replicas: &[Selection]) -> bool {
+    let is_unattended = job.trigger() == Trigger::Automatic;
+    let mut pairs = job.partitions.iter().zip(of_replicas);
+    pairs.any(|(part, it)| it.loss() != Loss::Impossible && (is_unattended || part.approved.from_archive))
+}
+
+fn no_source(why: String) -> OperationError {
+    OperationError::Coded(&codes::RECOVERY_NO_SOURCE, why)
+}
+
+fn choose(
+    job: &RecoveryJob,
+    part: &PartitionRecovery,
+    end: Option<LogId>,
+) -> Result<Selection, OperationError> {
+    job.select(part, end)
+        .map_err(|why| no_source(format!("cannot recover {}/{}: {why}", job.name, part.partition)))
+}
+
+/// Like [`select`], but fails if the store does.
+pub async fn select_with(
+    archive: &Archive,
+    job: &RecoveryJob,
+    jobs: &[RecoveryJob],
+    check: Check,
+) -> Result<Vec<Selection>, OperationError> {
+    let mut found = Vec::new();
+    for some in job.partitions.chunks(if check == Check::Ends { usize::MAX } else { CONCURRENT_PARTITIONS }) {
+        let reads: Vec<_> = some.iter().map(|it| select_one(archive, (job, jobs), it, check)).collect();
+        found.extend(try_join_all(reads).await?);
+    }
+    // A healthy partition or a replica cannot go back, so with one of those every archived entry reduces the damage.
+    if found.len() == archive.partitions as usize
+        && found.len() > 1
+        && found.iter().all(|it| is_archive_only(&it.0))
+    {
+        match at_cut(archive, job, &found, check).await {
+            Ok(Some(consistent)) => return Ok(consistent),
+            Err(error) if !error.is_damage() && !matches!(error, Error::NoRestorePoint(_)) => {
+                return Err(error.into());
+            }
+            Ok(None) | Err(_) => {
+                found.iter_mut().for_each(|it| it.0.reason += "; no consistent cut of the backup is usable");
+            }
+        }
+    }
+    Ok(found.into_iter().map(|(selection, _)| selection).collect())
+}
+
+fn is_archive_only(selection: &Selection) -> bool {
+    selection.from_archive && selection.tail_node.is_none()
+}
+
+async fn select_one(
+    archive: &Archive,
+    (job, jobs): (&RecoveryJob, &[RecoveryJob]),
+    part: &PartitionRecovery,
+    check: Check,
+) -> Result<(Selection, IntactEnd), OperationError> {
+    let partition = part.partition;
+    if jobs
+        .iter()
+        .any(|it| it.has_founded() && it.backup.archive == archive.id && it.partition(partition).is_some())
+    {
+        // The archive holds an earlier lineage of this partition.
+        return Ok((choose(job, part, None)?, IntactEnd::default()));
+    }
+    let listed = match last_archived(archive, partition).await {
+        Ok(last) => {
+            let selection = choose(job, part, last)?;
+            if check == Check::Ends || !selection.from_archive {
+                return Ok((selection, IntactEnd::default()));
+            }
+            last
+        }
+        Err(error) if error.is_damage() => None,
+        Err(error) => return Err(error.into()),
+    };
+    let end = Box::pin(intact_end(archive, partition, listed.map_or(LOG_END, |it| it.index))).await?;
+    let damage = end.damage.as_ref().map(|why| format!("; the backup is damaged: {why}")).unwrap_or_default();
+    let mut selection = choose(job, part, end.last).map_err(|why| no_source(format!("{why}{damage}")))?;
+    if let Some(listed) = listed.filter(|it| it.index > selection.last.index) {
+        selection.set_loss(Loss::Certain);
+        selection.reason = format!("the entries through {} were committed", listed.index);
+    }
+    selection.reason += &damage;
+    Ok((selection, end))
+}
+
+/// Moves every partition back to the newest intact cut. `None` if a replica is ahead of that.
+async fn at_cut(
+    archive: &Archive,
+    job: &RecoveryJob,
+    found: &[(Selection, IntactEnd)],
+    check: Check,
+) -> Result<Option<Vec<Selection>>, Error> {
+    let before_damage = found.iter().filter(|it| it.1.damage.is_some()).map(|it| it.1.at).min();
+    let cut = Timeline::load(archive).await?.cut(before_damage).await?;
+    let (mut selections, meter) = (Vec::new(), Meter::default());
+    for ((part, (whole, _)), point) in job.partitions.iter().zip(found).zip(cut.points) {
+        let (partition, index) = (part.partition, point.index);
+        if index == whole.last.index {
+            selections.push(whole.clone());
+            continue;
+        }
+        let last = match check {
+            Check::Objects => Box::pin(intact_end(archive, partition, index)).await?.last,
+            Check::Ends => {
+                let mut entries = Entries::open(archive, partition, (index - 1, index), &meter).await?;
+                entries.next_entry().await?.map(|(id, _)| id)
+            }
+        };
+        let selection =
+            job.select(part, last).ok().filter(|it| is_archive_only(it) && it.last.index == index);
+        let Some(mut selection) = selection else { return Ok(None) };
+        if index < whole.last.index {
+            selection.set_loss(Loss::Certain);
+            selection.term = whole.term;
+            selection.reason = format!(
+                "the backup's entries {} to {} are left out, because they lie beyond its last consistent cut",
+                index + 1,
+                whole.last.index
+            );
+        }
+        selections.push(selection);
+    }
+    Ok(Some(selections))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_operator_or_a_proof_of_no_loss_lets_a_recovery_skip_the_backup() {
+        let waits = |trigger: Trigger, from_archive, loss: Loss| {
+            let part = PartitionRecovery::planned(0, Selection { from_archive, ..Selection::default() });
+            let job =
+                RecoveryJob { trigger: trigger.into(), partitions: vec![part], ..RecoveryJob::default() };
+            must_wait(&job, &[Selection { loss: loss.into(), ..Selection::default() }])
+        };
+        assert!(waits(Trigger::Automatic, false, Loss::Possible));
+        assert!(waits(Trigger::Operator, true, Loss::Possible));
+        assert!(!waits(Trigger::Automatic, false, Loss::Impossible));
+        assert!(!waits(Trigger::Operator, false, Loss::Possible));
+    }
+}
