@@ -5,6 +5,7 @@
 //! lost-catalogs/<plan>-<audit number>               CatalogSnapshot that a recovery left behind
 //! recoveries/<cluster id>                           ClusterRecovery
 //! links/*, link-requests/*                          see `link`
+//! histories/<hub>/*                                 see `history`
 //! archives/<archive>                                Descriptor
 //! data/<archive>/verified, superseded               Verification, Claim
 //! data/<archive>/floors/*, pins/*, forks/*          a time each
@@ -23,15 +24,21 @@ use engine::partition::command::Moment;
 use engine::time::Timestamp;
 use prost::Message;
 
-use crate::objects::{CatalogSnapshot, Claim, ClusterRecovery, Descriptor, Head, Verification};
+use crate::objects::{Claim, Descriptor, Head, Verification};
 use crate::{Error, Listed, Store, frame};
 
-/// Catalog snapshots that are kept per cluster.
-const CATALOGS_KEPT: usize = 100;
-
 /// The top-level folders of a backup location.
-pub const FOLDERS: [&str; 8] =
-    ["archives", "catalogs", "data", "link-requests", "links", "lost-catalogs", "probes", "recoveries"];
+pub const FOLDERS: [&str; 9] = [
+    "archives",
+    "catalogs",
+    "data",
+    "histories",
+    "link-requests",
+    "links",
+    "lost-catalogs",
+    "probes",
+    "recoveries",
+];
 
 /// The path of the descriptor of the archive that contains the object at `path`, if an archive does.
 pub fn descriptor_of(path: &str) -> Option<String> {
@@ -132,53 +139,6 @@ impl Bucket {
             (descriptor.started, descriptor.hub.name) = (known.started, known.hub.name.clone());
         }
         if known.as_ref() == Some(&descriptor) { Ok(()) } else { self.put(&path, &descriptor).await }
-    }
-
-    /// Stores a catalog snapshot and deletes the cluster's oldest ones.
-    pub async fn put_catalog(&self, snapshot: &CatalogSnapshot) -> Result<(), Error> {
-        self.put(&format!("catalogs/{}-{:020}", snapshot.cluster, snapshot.audit_number), snapshot).await?;
-        let mut own = self.list("catalogs").await?;
-        own.retain(|object| object.name.starts_with(&snapshot.cluster));
-        own.truncate(own.len().saturating_sub(CATALOGS_KEPT));
-        for old in own {
-            self.store.delete(&format!("catalogs/{}", old.name)).await?;
-        }
-        Ok(())
-    }
-
-    /// The latest offline recovery of a cluster.
-    pub async fn recovery(&self, cluster: &str) -> Result<Option<ClusterRecovery>, Error> {
-        self.find(&format!("recoveries/{cluster}")).await
-    }
-
-    /// Records a recovery. Snapshots of the lost catalog that would outrank the recovered one's are moved aside first.
-    pub async fn record_recovery(&self, cluster: &str, recovery: &ClusterRecovery) -> Result<(), Error> {
-        for Listed { name, .. } in self.list("catalogs").await? {
-            let own = name.split_once('-').filter(|(id, _)| *id == recovery.backup_cluster);
-            let path = format!("catalogs/{name}");
-            if let Some(number) =
-                own.and_then(|(_, it)| parse_index(it)).filter(|it| *it > recovery.audit_number)
-                && let Some(snapshot) = self.find::<CatalogSnapshot>(&path).await?
-                && Timestamp::from(snapshot.at) < Timestamp::from(recovery.at)
-            {
-                self.put(&format!("lost-catalogs/{}-{number:020}", recovery.plan), &snapshot).await?;
-                self.store.delete(&path).await?;
-            }
-        }
-        self.put(&format!("recoveries/{cluster}"), recovery).await
-    }
-
-    /// The newest catalog snapshot of each cluster, or of `only` that one.
-    pub async fn catalogs(&self, only: Option<&str>) -> Result<Vec<CatalogSnapshot>, Error> {
-        let listed = self.list("catalogs").await?;
-        let mut newest: BTreeMap<&str, &str> =
-            listed.iter().filter_map(|it| it.name.split_once('-')).collect();
-        newest.retain(|cluster, _| only.is_none_or(|only| only == *cluster));
-        let mut snapshots = Vec::new();
-        for (cluster, number) in newest {
-            snapshots.push(self.read(&format!("catalogs/{cluster}-{number}")).await?.0);
-        }
-        Ok(snapshots)
     }
 }
 

@@ -7,8 +7,10 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+mod catalogs;
 mod error;
 pub mod frame;
+pub mod history;
 mod layout;
 pub mod link;
 pub mod mutants;
@@ -20,6 +22,7 @@ mod store;
 mod timeline;
 pub mod writer;
 
+pub use catalogs::FoundCatalog;
 pub use error::{Error, show_time};
 pub use layout::{Archive, Bucket, FOLDERS, descriptor_of};
 pub use store::{ListPage, Listed, Store};

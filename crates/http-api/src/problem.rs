@@ -234,6 +234,8 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::BACKUP_DISABLED, StatusCode::CONFLICT),
     (&codes::BACKUP_GAP, StatusCode::CONFLICT),
     (&codes::RESTORE_REFUSED, StatusCode::CONFLICT),
+    (&codes::SOURCE_MAY_RUN, StatusCode::CONFLICT),
+    (&codes::ARCHIVE_IN_USE, StatusCode::CONFLICT),
     (&codes::HUB_SUPERSEDED, StatusCode::CONFLICT),
     (&codes::HUB_ON_STANDBY, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::HUB_NOT_SERVED, StatusCode::SERVICE_UNAVAILABLE),

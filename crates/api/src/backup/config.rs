@@ -146,6 +146,9 @@ pub struct ArchiveList {
     pub url: String,
     /// Newest first.
     pub archives: Vec<BackupArchive>,
+    /// Why archives started and ended, oldest first.
+    #[serde(default)]
+    pub history: Vec<crate::BackupHistoryRecord>,
 }
 
 /// An archive. A hub starts a new one when it is replaced, and when backup is enabled again.
@@ -183,10 +186,13 @@ pub struct TimeRange {
 pub struct ThawQuery {
     /// Report what a thaw requires, without changing anything.
     pub dry_run: bool,
-    /// Attest that the source of a cluster restore cannot run. Requires the recovery-admin role for all hubs.
+    /// Attest that the source of a takeover cannot run. Requires the recovery-admin role for all hubs.
     pub attest_source_dead: bool,
     /// Thaw a restored hub that has fewer replicas than its minimum.
     pub accept_single_copy: bool,
+    /// With `attest_source_dead`: take over although the source may be running, and give up its later writes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// The plan or receipt of a freeze or thaw.
@@ -203,6 +209,12 @@ pub struct FreezeReceipt {
     /// ID of the archive whose hub the thaw takes over. If present, the thaw requires attestation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub supersedes: Option<String>,
+    /// Why the source may still be running. If present, the thaw requires `force`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocker: Option<String>,
+    /// If present, the blocker ends after this time, unless the source uploads again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocker_ends_in_ms: Option<u64>,
     /// False for a dry run.
     pub applied: bool,
 }

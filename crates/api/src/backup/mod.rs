@@ -4,12 +4,14 @@
 //! relative time such as `10m ago`, which the server resolves with the cluster's clock.
 
 mod config;
+mod history;
 mod instances;
 mod replay;
 mod restores;
 mod tasks;
 
 pub use config::*;
+pub use history::*;
 pub use instances::*;
 pub use replay::*;
 pub use restores::*;
@@ -18,6 +20,7 @@ pub use tasks::*;
 pub(crate) fn operations() -> Vec<crate::Operation> {
     [
         config::operations(),
+        history::operations(),
         instances::operations(),
         replay::operations(),
         restores::operations(),

@@ -26,6 +26,7 @@ operations! {
 /// Request to plan the restore of task hubs to one time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct RestoreRequest {
     /// 1 to 10 task hubs.
     pub hubs: Vec<RestoreTarget>,
@@ -35,6 +36,9 @@ pub struct RestoreRequest {
     /// Skip the preview, which reads the whole backup.
     #[serde(default)]
     pub no_preview: bool,
+    /// Restore copies that never fence or write to their source, have no backup and send no webhooks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rehearsal: bool,
 }
 
 /// A task hub to restore. Exactly one of `new_name` and `replace` must be set.
@@ -54,6 +58,7 @@ pub struct RestoreTarget {
 /// Request to plan the restore of a cluster into this empty one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ClusterRestoreRequest {
     /// Backup location.
     pub from: String,
@@ -69,6 +74,9 @@ pub struct ClusterRestoreRequest {
     /// Import credentials too. This also requires the security-admin role.
     #[serde(default)]
     pub with_credentials: bool,
+    /// Restore copies that never fence or write to their source, have no backup and send no webhooks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rehearsal: bool,
 }
 
 /// What a restore would do.

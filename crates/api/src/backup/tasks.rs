@@ -102,6 +102,9 @@ pub struct BackupTaskResult {
     /// The preview or receipt of an undone purge.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub purged: Option<crate::PurgedRestore>,
+    /// The plan or receipt of an expiry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<crate::ExpiryReceipt>,
     /// The preview or receipt of a replay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replay: Option<crate::ReplayReceipt>,

@@ -38,7 +38,14 @@ fn golden(name: &str, current: &Objects) -> Objects {
 
 fn origin() -> Origin {
     let cut = vec![CutPoint { snapshot: 3, index: 5 }];
-    Origin { lineage: 2, url: "s3://b".into(), archive: "a".into(), cut, supersedes: true }
+    Origin {
+        lineage: 2,
+        url: "s3://b".into(),
+        archive: "a".into(),
+        cut,
+        supersedes: true,
+        ..Origin::default()
+    }
 }
 
 fn set_backup(hub: &str) -> SetBackup {

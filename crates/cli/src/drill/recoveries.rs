@@ -128,6 +128,7 @@ impl Run<'_> {
             }],
             source: api::BackupSource { from: self.plan.store.clone(), ..api::BackupSource::default() },
             no_preview: true,
+            rehearsal: false,
         };
         let plan = cluster.task(api::plan_restore(&request)).await?.id;
         for started in cluster.send(api::start_restores(&api::StartRestores { plan })).await?.restores {

@@ -149,7 +149,14 @@ fn founded(line: &Line<'_>) -> (CreateHub, Origin, AdoptLineage) {
     let cut = vec![CutPoint { snapshot: 5, index: 9 }];
     (
         CreateHub { name: line.word(2), partitions: 1, key, ..CreateHub::default() },
-        Origin { lineage, url: STORE.into(), archive: "a1".into(), cut, supersedes: false },
+        Origin {
+            lineage,
+            url: STORE.into(),
+            archive: "a1".into(),
+            cut,
+            rehearsal: line.value("rehearsal") == "yes",
+            ..Origin::default()
+        },
         AdoptLineage { lineage, lease: 7, ..AdoptLineage::default() },
     )
 }

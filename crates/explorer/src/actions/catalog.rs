@@ -509,7 +509,7 @@ fn plan_restore(hub: &str, form: &Params) -> Result<Call> {
         new_name: form.optional("as"),
         replace: form.has("replace"),
     };
-    let request = api::RestoreRequest { hubs: vec![target], source: source(form), no_preview: false };
+    let request = api::RestoreRequest { hubs: vec![target], source: source(form), ..Default::default() };
     Ok(api::plan_restore(&request).into())
 }
 

@@ -82,6 +82,7 @@ async fn thaw(
         under_replicated: plan.under_replicated,
         supersedes: plan.supersedes.map(|origin| origin.archive),
         applied,
+        ..FreezeReceipt::default()
     }))
 }
 

@@ -102,7 +102,7 @@ fn targets(hubs: Vec<RestoreTarget>, source: &Selector) -> Result<Vec<(Selector,
     responses((status = 202, body = BackupTask))
 )]
 async fn plan_cluster(State(app): State<App>, Json(request): Json<ClusterRestoreRequest>) -> Started {
-    let ClusterRestoreRequest { from, at, cluster, skip, with_credentials } = request;
+    let ClusterRestoreRequest { from, at, cluster, skip, with_credentials, .. } = request;
     app.allow(Action::Recover, Resource::Node)?;
     if with_credentials {
         app.allow(Action::Secure, Resource::Node)?;

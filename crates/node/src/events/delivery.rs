@@ -63,7 +63,7 @@ pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
 /// Serves the hub's locally led partitions.
 async fn serve_hub(shared: Arc<Shared>, hub: Arc<Hub>) {
     let settings = &shared.node.config().events;
-    let of_hub = settings.subscriptions.iter().filter(|known| known.hub == hub.name());
+    let of_hub = settings.subscriptions.iter().filter(|known| known.hub == hub.name() && !hub.is_rehearsal());
     let subscriptions = of_hub
         .map(|known| (known.clone(), Arc::new(Receiver::new(&shared.node, known, &shared.connections))))
         .collect();

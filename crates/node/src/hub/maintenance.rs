@@ -22,6 +22,11 @@ impl Hub {
         Origin::lineage_of(self.links.origin.as_ref())
     }
 
+    /// Whether it was restored for a rehearsal, and therefore sends no webhooks.
+    pub fn is_rehearsal(&self) -> bool {
+        self.links.origin.as_ref().is_some_and(|origin| origin.rehearsal)
+    }
+
     /// A partition's freezes and archive progress, by a quorum read.
     pub async fn maintenance(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
         if self.gateway.agreed().edition() < BACKUP_SINCE {

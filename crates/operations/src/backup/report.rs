@@ -142,7 +142,7 @@ impl BackupService {
                     problem: problem.map(|error| warning(error.code(), error.to_string())),
                 });
             }
-            Ok(ArchiveList { schema: SCHEMA, url, archives })
+            Ok(ArchiveList { schema: SCHEMA, url, archives, history: Vec::new() })
         })
     }
 }

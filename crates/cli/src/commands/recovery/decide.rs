@@ -60,7 +60,7 @@ impl Decide {
         match (decision, job.stage) {
             (DataLossDecision::Restore, _) if is_open => {
                 let hubs = vec![api::RestoreTarget { hub: name, new_name: None, replace: true }];
-                let planning = api::plan_restore(&api::RestoreRequest { hubs, source, no_preview: false });
+                let planning = api::plan_restore(&api::RestoreRequest { hubs, source, ..Default::default() });
                 review.run(planning, Some(record), global).await
             }
             (DataLossDecision::Keep, _) if is_open && review.dry_run => {

@@ -95,6 +95,7 @@ impl Thaw {
             }
             let query = api::ThawQuery {
                 dry_run: false,
+                force: false,
                 attest_source_dead,
                 accept_single_copy: self.accept_single_copy,
             };

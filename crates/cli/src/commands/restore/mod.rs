@@ -54,7 +54,12 @@ impl RestoreHubs {
             .collect();
         review
             .run(
-                api::plan_restore(&api::RestoreRequest { hubs, source: source.body(), no_preview }),
+                api::plan_restore(&api::RestoreRequest {
+                    hubs,
+                    source: source.body(),
+                    no_preview,
+                    rehearsal: false,
+                }),
                 None,
                 global,
             )
@@ -95,6 +100,7 @@ impl RestoreCluster {
                     cluster,
                     skip,
                     with_credentials,
+                    rehearsal: false,
                 }),
                 None,
                 global,

@@ -47,12 +47,61 @@ pub struct Origin {
     /// By partition. The new Raft log starts compacted at the entry after each point.
     #[prost(message, repeated, tag = "4")]
     pub cut: Vec<CutPoint>,
-    /// Set by a cluster restore: the first thaw marks the source's archive as superseded.
+    /// Whether the first thaw takes the hub over from another cluster.
     #[prost(bool, tag = "5")]
     pub supersedes: bool,
+    /// The owner that it supersedes. From edition 6 on; before, that is the source.
+    #[prost(message, optional, boxed, tag = "6")]
+    pub takeover: Option<Box<Takeover>>,
+    /// The hub writes nothing to its source and sends no webhooks. From edition 6 on.
+    #[prost(bool, tag = "7")]
+    pub rehearsal: bool,
+}
+
+/// The owner of a hub when its restore was planned.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Takeover {
+    /// The location of the hub's history.
+    #[prost(string, tag = "1")]
+    pub url: String,
+    /// The archive that the owner was writing.
+    #[prost(string, tag = "2")]
+    pub archive: String,
+    /// Its last uploads. A change shows that the owner has run since.
+    #[prost(message, required, tag = "3")]
+    pub seen: Activity,
+    /// Whether the operator restored the owner's whole cluster.
+    #[prost(bool, tag = "4")]
+    pub of_cluster: bool,
+}
+
+/// The last uploads to an archive.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Activity {
+    /// By partition: an index in its newest segment.
+    #[prost(uint64, repeated, tag = "1")]
+    pub indexes: Vec<u64>,
+    /// The time of the newest head.
+    #[prost(message, required, tag = "2")]
+    pub at: Moment,
 }
 
 impl Origin {
+    /// The location of the history that the hub continues.
+    pub fn taken_url(&self) -> &str {
+        self.takeover.as_ref().map_or(&self.url, |it| &it.url)
+    }
+
+    /// The archive that the hub follows in that history.
+    pub fn taken_archive(&self) -> &str {
+        self.takeover.as_ref().map_or(&self.archive, |it| &it.archive)
+    }
+
+    /// Whether the hub takes over as part of a cluster restore.
+    pub fn is_cluster_restore(&self) -> bool {
+        self.supersedes && self.takeover.as_ref().is_none_or(|it| it.of_cluster)
+    }
+
     /// The lineage of a hub with this origin: 1 unless it was restored.
     pub fn lineage_of(origin: Option<&Self>) -> Lineage {
         Lineage(origin.map_or(1, |origin| origin.lineage))

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 pub use job::{
-    CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Transferred, UpdateRestore,
+    Activity, CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Takeover, Transferred,
+    UpdateRestore,
 };
 pub use link::{ChangeLink, JoinLink, LinkConfig, LinkRow, LinkStep, ObservedRecord, Promotion};
 
@@ -20,6 +21,8 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 
 /// The edition that backup, restore and freeze need.
 pub const BACKUP_SINCE: u32 = 5;
+/// The edition that [`Origin::takeover`] and [`Origin::rehearsal`] need.
+pub const TAKEOVER_SINCE: u32 = 6;
 /// Retention period unless the operator sets another.
 pub const KEEP_DAYS: u32 = 7;
 /// Longest retention period.

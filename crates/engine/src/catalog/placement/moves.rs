@@ -275,8 +275,11 @@ fn field<'a>(cluster: Cluster<'a>, loads: &Loads, placement: &PlacementView) -> 
     if placement.hub == CATALOG {
         return Some(seeds_field(cluster.nodes, loads, &now, cluster.absent));
     }
-    let requirements = Requirements::of(cluster.hubs.iter().find(|hub| hub.id == placement.hub)?);
-    let requirements = if lacks_third(cluster, loads, requirements, &now) {
+    let hub = cluster.hubs.iter().find(|hub| hub.id == placement.hub)?;
+    let requirements = Requirements::of(hub);
+    // A restored hub starts on one node and thaws only with its minimum, so it cannot wait for a third to return.
+    let needs_minimum = hub.origin.is_some() && requirements.min > 1 && cluster.nodes.len() >= THIRD;
+    let requirements = if !needs_minimum && lacks_third(cluster, loads, requirements, &now) {
         Requirements { target: 1, min: 1, ..requirements }
     } else {
         requirements

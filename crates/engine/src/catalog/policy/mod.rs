@@ -8,7 +8,7 @@ mod table;
 pub use table::{AdminOp, Guard, Rules, Scratch};
 
 use super::audit::TEXT_BYTES_MAX;
-use super::backup::BACKUP_SINCE;
+use super::backup::{BACKUP_SINCE, TAKEOVER_SINCE};
 use super::drills::{DRILLS_SINCE, DrillStep};
 use super::recovery::RECOVERY_SINCE;
 use super::services::SERVICES_SINCE;
@@ -145,7 +145,8 @@ impl Command {
             Self::RecordAuditEvent(it) => Policy::of_event(it),
 
             Self::SetBackup(it) => it.audit_text().into(),
-            Self::BeginRestore(it) => it.audit_text().into(),
+            Self::BeginRestore(it) => Policy::from(it.audit_text())
+                .needs(TAKEOVER_SINCE, it.origin.rehearsal || it.origin.takeover.is_some()),
             Self::UpdateRestore(it) => Policy::job_step(it.audit_text(), it.since()),
             Self::ChangeLink(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE),
             Self::SetRecoveryPolicy(it) => Policy::of(it.policy.operation(), &it.hub, &it.policy.to_string()),

@@ -260,6 +260,8 @@ admin_operations! {
         ReplaceEntity: "replace-entity", 1, Never, Since(6), Exempt;
         /// Replay archived commands
         ReplayBackup: "replay-backup", 1, Never, Never, Same;
+        /// Delete archives that a task hub no longer writes
+        ExpireBackup: "expire-backup", 1, Never, Since(6), Exempt;
         /// Restore a cluster; each hub and setting has its own rules
         RestoreCluster: "restore-cluster", 1, Never, Never, Same;
         /// Recover partitions from quorum loss

@@ -202,7 +202,7 @@ impl Host for NodeHost<'_> {
         }
         let cut = loss::cut_points(&archive, transfer).await?;
         let (lineage, keep_days) = (adopted.lineage, descriptor.keep_days);
-        let origin = Origin { lineage, url: row.url.clone(), archive: archive.id, cut, supersedes: false };
+        let origin = Origin { lineage, url: row.url.clone(), archive: archive.id, cut, ..Origin::default() };
         let hub = self.fit(descriptor.hub).await?;
         let promotion = Promotion { hub, origin, adopted, founders, keep_days, lease_ms: record.lease_ms };
         self.step(LinkStep::Promote(Box::new(promotion))).await?;

@@ -83,7 +83,7 @@ impl BackupService {
                 url: point.url.clone(),
                 archive: source.archive.clone(),
                 cut: point.cut.points.clone(),
-                supersedes: false,
+                ..Origin::default()
             },
             at: point.cut.at.into(),
             requested: requested.map_or_else(|| "latest".to_owned(), archive::show_time),

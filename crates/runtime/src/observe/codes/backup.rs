@@ -77,9 +77,9 @@ super::codes! { BACKUP_CODES
         "Find out what changed the store, such as a lifecycle rule, then run `outlast backup verify HUB`."
     }
     Error HUB_SUPERSEDED "OL-6016" "another cluster has taken over the task hub" {
-        "A cluster was restored from this hub's backup, and an operator thawed it, attesting that this cluster is dead."
+        "The hub's history in the backup store names a later owner: another cluster has restored and thawed it, or this cluster runs on an old copy of its data."
         "The hub is frozen here permanently. Writes that it accepted after the restore point exist only here and in its archive."
-        "Send clients and workers to the restored cluster. Read what you need from this hub, then delete it."
+        "Send clients and workers to the owner, which `outlast backup list HUB` shows. If that cluster is gone, take the hub back with `outlast hub restore HUB --replace`."
     }
     Error BACKUP_TASK_NOT_FOUND "OL-6017" "backup task not found" {
         "The task or restore plan has expired, its node has restarted, or it belongs to another node or caller."
@@ -95,6 +95,16 @@ super::codes! { BACKUP_CODES
         "The node cannot restrict the permissions of the named folders: another user owns them, or the file system ignores permissions."
         "Backups continue. Local users can read payloads and the variables of hosted services."
         "Run `chmod go= FOLDER` as the owner, or restrict the mount, for example with `dir_mode=0700` for SMB."
+    }
+    Error SOURCE_MAY_RUN "OL-6030" "the source of a takeover may still be running" {
+        "The cluster that owns the hub has uploaded since the restore, or the store cannot show that it has stopped."
+        "The restored hub stays frozen, and the source is not affected."
+        "To test a backup, restore with `--rehearsal`. To take over, stop the source and fetch its last writes with `outlast hub restore HUB --replace`, or give them up with `outlast hub thaw HUB --force`."
+    }
+    Error ARCHIVE_IN_USE "OL-6031" "archive cannot be deleted" {
+        "A task hub writes the archive, or a restore or a standby needs it."
+        "Nothing was deleted."
+        "`outlast backup expire HUB --dry-run` shows why each archive is kept."
     }
     Error BACKUP_KEY "OL-6040" "backup encryption key is wrong or missing" {
         "The backup is encrypted with a key that the node's `backup.encryption_key_file` does not hold, or that file cannot be read."

@@ -1,0 +1,76 @@
+//! Infers records from descriptors and claims, for archives of release 0.1.0 and for records that the store has lost.
+//!
+//! Only a claim connects the archives of two clusters, so a derived record never fences an unrelated hub.
+
+use std::collections::BTreeMap;
+
+use engine::time::Timestamp;
+
+use super::{Cause, Histories, History, LINK_CLAIMANT, Record};
+use crate::objects::{Claim, Descriptor};
+
+/// A claim and the descriptor that follows it may come from two nodes.
+const CLOCK_SKEW_SECONDS: i64 = 2;
+
+type Claims = BTreeMap<String, Claim>;
+
+impl Histories {
+    pub(super) fn derive(&mut self, hub: &str, claims: &Claims) {
+        let mut unrecorded: Vec<Descriptor> = self.archives.values().map(|it| it.1.clone()).collect();
+        unrecorded.retain(|it| self.of_archive(&it.archive).is_none());
+        unrecorded.sort_by_key(|it| Timestamp::from(it.started));
+        for descriptor in unrecorded {
+            let record = |cause: Cause| Record {
+                cause: cause.into(),
+                at: descriptor.started,
+                archive: descriptor.archive.clone(),
+                cluster: descriptor.cluster.clone(),
+                lineage: descriptor.lineage.max(descriptor.recovered_lineage),
+                is_derived: true,
+                ..Record::default()
+            };
+            let fitting = self.all.iter_mut().filter_map(|it| Some((it.explain(&descriptor, claims)?, it)));
+            match fitting.max_by_key(|(cause, _)| (cause.is_transfer(), cause.names_owner())) {
+                Some((cause, history)) => history.push(record(cause)),
+                None => self.all.push(History::new(hub, record(Cause::Enabled))),
+            }
+        }
+        self.all.retain(|it| !it.records.is_empty());
+        self.all.sort_by_key(|it| it.head().time());
+        for history in &mut self.all {
+            history.claim = history.open_claim(claims).cloned();
+        }
+    }
+}
+
+impl History {
+    /// The claim on any archive that the current owner has written since it took over.
+    fn open_claim<'a>(&self, claims: &'a Claims) -> Option<&'a Claim> {
+        let since = self.owners().rfind(|it| it.cause().is_transfer()).map_or(0, |it| it.number);
+        self.owners().rev().filter(|it| it.number >= since).find_map(|it| claims.get(&it.archive))
+    }
+
+    /// How an archive continues this history, if it does.
+    fn explain(&self, next: &Descriptor, claims: &Claims) -> Option<Cause> {
+        if self.records.is_empty() {
+            return (self.id == next.archive).then_some(Cause::Enabled);
+        }
+        let (head, started) = (self.head(), Timestamp::from(next.started));
+        if self.id == next.archive || (started < head.time() && !head.is_derived) {
+            // Its own record is lost, and must not outrank the later ones.
+            return (self.id == next.archive || self.involves(&next.cluster)).then_some(Cause::Abandoned);
+        }
+        let is_same_cluster = head.cluster == next.cluster;
+        match self.open_claim(claims) {
+            Some(claim) if !is_same_cluster && next.lineage > head.lineage => {
+                Some(if claim.by == LINK_CLAIMANT { Cause::Promoted } else { Cause::ClusterRestored })
+                    .filter(|_| started.seconds() + CLOCK_SKEW_SECONDS >= Timestamp::from(claim.at).seconds())
+            }
+            Some(claim) if started >= Timestamp::from(claim.at) => None,
+            _ if !is_same_cluster => None,
+            _ if next.lineage > head.lineage => Some(Cause::Restored),
+            _ if next.recovered_lineage > head.lineage => Some(Cause::Recovered),
+            _ => Some(Cause::Enabled),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The stored form of a history record. Field numbers are never reused.
+
+use std::collections::BTreeMap;
+
+use engine::catalog::backup::CutPoint;
+use engine::partition::command::Moment;
+use engine::time::Timestamp;
+
+/// Why a record was written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Cause {
+    /// Backup was enabled.
+    Enabled = 0,
+    /// The owner restored the hub.
+    Restored = 1,
+    /// The owner recovered partitions from quorum loss.
+    Recovered = 2,
+    /// Another cluster restored the hub and thawed it.
+    TakenOver = 3,
+    /// The same, as part of a cluster restore.
+    ClusterRestored = 4,
+    /// A switchover or failover made the standby the owner.
+    Promoted = 5,
+    /// The hub was undeleted, and continues its archive.
+    Resumed = 6,
+    /// The hub was deleted.
+    Deleted = 7,
+    /// Backup was disabled or moved. The hub may still run, and no longer reads this history.
+    Detached = 8,
+    /// The archive's hub started without the store, and another record won meanwhile.
+    Abandoned = 9,
+    /// The archive was given up.
+    Expired = 10,
+}
+
+impl Cause {
+    /// Its name in the admin API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Enabled => "enabled",
+            Self::Restored => "restored",
+            Self::Recovered => "recovered",
+            Self::TakenOver => "taken-over",
+            Self::ClusterRestored => "cluster-restored",
+            Self::Promoted => "promoted",
+            Self::Resumed => "resumed",
+            Self::Deleted => "deleted",
+            Self::Detached => "detached",
+            Self::Abandoned => "abandoned",
+            Self::Expired => "expired",
+        }
+    }
+
+    /// Whether the hub has stopped writing to this location.
+    pub fn is_end(self) -> bool {
+        matches!(self, Self::Deleted | Self::Detached)
+    }
+
+    /// Whether a restore moved the hub to another cluster.
+    pub fn is_takeover(self) -> bool {
+        matches!(self, Self::TakenOver | Self::ClusterRestored)
+    }
+
+    /// Whether a restore or a link moved the hub to another cluster.
+    pub fn is_transfer(self) -> bool {
+        self.is_takeover() || self == Self::Promoted
+    }
+
+    pub(super) fn names_owner(self) -> bool {
+        !matches!(self, Self::Abandoned | Self::Expired)
+    }
+}
+
+/// One event in a hub's history.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Record {
+    /// Counted from 1.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Also determines whether the record names the owner.
+    #[prost(enumeration = "Cause", tag = "2")]
+    pub cause: i32,
+    /// When it was written, by the writer's clock.
+    #[prost(message, required, tag = "3")]
+    pub at: Moment,
+    /// The archive that starts or ends.
+    #[prost(string, tag = "4")]
+    pub archive: String,
+    /// Backup id of the archive's cluster. Copies of a data directory share it.
+    #[prost(string, tag = "5")]
+    pub cluster: String,
+    /// The hub's id in that cluster.
+    #[prost(uint32, tag = "6")]
+    pub hub_id: u32,
+    /// See [`incarnation`](super::incarnation).
+    #[prost(string, tag = "7")]
+    pub incarnation: String,
+    /// The generation of the hub's backup configuration. A catalog with a lower one is stale.
+    #[prost(uint64, tag = "8")]
+    pub generation: u64,
+    /// The highest lineage of any partition.
+    #[prost(uint64, tag = "9")]
+    pub lineage: u64,
+    /// The archive that the data came from; empty for a new hub.
+    #[prost(string, tag = "10")]
+    pub parent: String,
+    /// After a restore or promotion: the branch point in `parent`, by partition.
+    #[prost(message, repeated, tag = "11")]
+    pub cut: Vec<CutPoint>,
+    /// After a restore: the time of that point.
+    #[prost(message, optional, tag = "12")]
+    pub cut_at: Option<Moment>,
+    /// After a recovery: the last committed index that each recovered partition kept.
+    #[prost(btree_map = "uint32, uint64", tag = "13")]
+    pub recovered: BTreeMap<u32, u64>,
+    /// Inferred from a descriptor, so the hub's id, incarnation, generation and parent are unknown.
+    #[prost(bool, tag = "14")]
+    pub is_derived: bool,
+}
+
+impl Record {
+    /// [`Self::at`].
+    pub fn time(&self) -> Timestamp {
+        self.at.into()
+    }
+
+    /// A later event of the same archive.
+    pub fn followed_by(&self, cause: Cause, at: Timestamp) -> Self {
+        Self { cause: cause.into(), at: at.into(), ..self.clone() }
+    }
+}

@@ -1,0 +1,179 @@
+//! Decides from a hub's histories and its cluster's catalog whether the hub owns its name.
+//!
+//! A catalog may only extend a history whose head it has written itself. Any other head takes a takeover that an
+//! operator has attested, or a promotion that the link has decided.
+
+use engine::catalog::HubView;
+use engine::catalog::backup::Backups;
+use engine::catalog::recovery::{RecoveryJob, Trigger};
+use engine::time::Timestamp;
+
+use super::{Cause, Histories, History, LINK_CLAIMANT, Record};
+
+/// Identifies a hub among all that have had its name, in any cluster: the hash of its random token key.
+pub fn incarnation(hub: &HubView) -> String {
+    blake3::hash(&hub.key).to_string()
+}
+
+/// A cluster's catalog. It must be read after the histories, so that it knows every record that it has caused.
+#[derive(Debug, Clone, Default)]
+pub struct LocalCatalog {
+    /// Deleted hubs too.
+    pub hubs: Vec<HubView>,
+    /// The cluster's backup id, its restores and its links.
+    pub backups: Backups,
+    /// Running recoveries and receipts.
+    pub recoveries: Vec<RecoveryJob>,
+    /// The highest generation of any backup configuration.
+    pub generation: u64,
+    /// The time of new records.
+    pub now: Timestamp,
+}
+
+/// What a hub must do about its history.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Decision {
+    /// The history is up to date.
+    Current,
+    /// Write this record, and decide again.
+    Append(Record),
+    /// Freeze permanently. The record, if any, keeps the hub's archive restorable.
+    Superseded(Option<Record>),
+}
+
+impl LocalCatalog {
+    /// Whether this catalog may extend a history without a takeover.
+    pub fn owns(&self, history: &History) -> bool {
+        let head = history.head();
+        let contradicts = |hub: &HubView| match hub.id.0 == head.hub_id {
+            true if incarnation(hub) != head.incarnation => true,
+            true => hub.backup.archive != head.archive && hub.backup.generation <= head.generation,
+            false => hub.name == history.hub && hub.id.0 < head.hub_id,
+        };
+        let is_known = head.generation <= self.generation && !self.hubs.iter().any(contradicts);
+        // The operator has attested that the nodes which knew more are dead.
+        let is_inherited = self
+            .recoveries
+            .iter()
+            .any(|it| it.trigger() == Trigger::Offline && Timestamp::from(it.began) > head.time());
+        head.cluster == self.backups.cluster
+            && history.claim.is_none()
+            && (head.is_derived || is_known || is_inherited)
+    }
+
+    /// Whether a record describes this very hub, and not an earlier or later one of its name.
+    pub fn is_of(&self, record: &Record, hub: &HubView) -> bool {
+        record.archive == hub.backup.archive
+            || match record.is_derived {
+                true => record.cluster == self.backups.cluster && hub.created <= record.time(),
+                false => record.incarnation == incarnation(hub),
+            }
+    }
+
+    /// The history that a hub is part of, or would join.
+    pub fn history_of<'a>(&self, hub: &HubView, histories: &'a Histories) -> Option<&'a History> {
+        let source = hub.origin.as_ref().filter(|it| !it.rehearsal).and_then(|origin| {
+            let history = histories.of_archive(origin.taken_archive())?;
+            let continues = origin.supersedes
+                || self.is_promoted(hub, history)
+                || history.involves(&self.backups.cluster);
+            continues.then_some(history)
+        });
+        histories
+            .of_archive(&hub.backup.archive)
+            .or_else(|| histories.all.iter().rfind(|it| it.records.iter().any(|it| self.is_of(it, hub))))
+            .or(source)
+            .or_else(|| histories.all.iter().rfind(|it| self.owns(it)))
+    }
+
+    /// The next step of a hub in its history at `url`. It must not be called for a takeover that nobody has attested.
+    ///
+    /// `forced` names an archive that the operator takes over regardless of claims and of the restore's plan.
+    pub fn decide(
+        &self,
+        hub: &HubView,
+        url: &str,
+        history: Option<&History>,
+        forced: Option<&str>,
+    ) -> Decision {
+        let is_here = hub.deleted.is_none() && hub.backup.url == url;
+        let Some(history) = history else {
+            return if is_here { Decision::Append(self.record(hub, None)) } else { Decision::Current };
+        };
+        let (head, own) = (history.head(), self.record(hub, Some(history)));
+        let as_cause = |cause: Cause| own.followed_by(cause, self.now);
+        let is_new = !history.records.iter().any(|it| self.is_of(it, hub));
+        if let Some(origin) = hub.origin.as_ref().filter(|_| is_new && hub.deleted.is_none()) {
+            let is_unclaimed = history.claim.as_ref().is_none_or(|it| it.by == own.incarnation);
+            let is_planned = head.archive == origin.taken_archive() && is_unclaimed;
+            if origin.supersedes && (is_planned || forced == Some(head.archive.as_str())) {
+                let cause =
+                    if origin.is_cluster_restore() { Cause::ClusterRestored } else { Cause::TakenOver };
+                return Decision::Append(as_cause(cause));
+            }
+            if self.is_promoted(hub, history) && !history.is_taken_over_since(&origin.archive) {
+                return Decision::Append(as_cause(Cause::Promoted));
+            }
+        }
+        let (is_head, founding) = (head.archive == own.archive, history.founding(&own.archive));
+        if !(self.owns(history) || (is_head && history.claim.is_none())) {
+            return Decision::Superseded((is_here && founding.is_none()).then(|| as_cause(Cause::Abandoned)));
+        }
+        if !is_here {
+            let end = if hub.deleted.is_some() { Cause::Deleted } else { Cause::Detached };
+            let record =
+                Record { archive: head.archive.clone(), generation: head.generation, ..as_cause(end) };
+            let is_open = self.is_of(head, hub) && !head.cause().is_end();
+            return if is_open { Decision::Append(record) } else { Decision::Current };
+        }
+        match founding {
+            None => Decision::Append(own),
+            Some(_) if is_head && !head.cause().is_end() && !history.is_expired(&own.archive) => {
+                Decision::Current
+            }
+            // The order of derived records rests on clocks, which must not freeze a hub.
+            Some(_) if is_head || (head.is_derived && head.lineage <= own.lineage) => {
+                Decision::Append(as_cause(Cause::Resumed))
+            }
+            Some(_) => Decision::Superseded(None),
+        }
+    }
+
+    /// Whether a link has founded the hub from this history. The link may have ended since.
+    fn is_promoted(&self, hub: &HubView, history: &History) -> bool {
+        let is_claimed = history.claim.as_ref().is_some_and(|it| it.by == LINK_CLAIMANT);
+        hub.origin.as_ref().is_some_and(|it| !it.supersedes && it.lineage > history.head().lineage)
+            && self.backups.restores.iter().all(|job| job.id != hub.id.0)
+            && (hub.backup.link.is_some() || is_claimed)
+    }
+
+    /// The record with which the owner would start the hub's current archive.
+    fn record(&self, hub: &HubView, history: Option<&History>) -> Record {
+        let recoveries = || self.recoveries.iter().filter(|it| it.hub == hub.id.0 && it.has_founded());
+        let mut record = Record {
+            at: self.now.into(),
+            archive: hub.backup.archive.clone(),
+            cluster: self.backups.cluster.clone(),
+            hub_id: hub.id.0,
+            incarnation: incarnation(hub),
+            generation: hub.backup.generation,
+            lineage: recoveries().map(|it| it.lineage).fold(hub.lineage().0, u64::max),
+            ..Record::default()
+        };
+        let previous = history.and_then(|it| it.owners().rfind(|it| self.is_of(it, hub)));
+        if let Some(previous) = previous {
+            record.parent.clone_from(&previous.archive);
+            // Newest first, so that the earliest branch point stays.
+            for job in recoveries().rev().filter(|it| it.lineage > previous.lineage) {
+                record.set_cause(Cause::Recovered);
+                record.parent.clone_from(&job.backup.archive);
+                record.recovered.extend(job.partitions.iter().map(|it| (it.partition, it.selected.commit)));
+            }
+        } else if let Some(origin) = &hub.origin {
+            record.set_cause(Cause::Restored);
+            (record.parent, record.cut) = (origin.archive.clone(), origin.cut.clone());
+            record.cut_at = self.backups.restores.iter().find(|job| job.id == hub.id.0).map(|job| job.at);
+        }
+        record
+    }
+}
