@@ -64,7 +64,8 @@ impl Partition {
             }
             Work::Batch { entity } => {
                 let batch = self.see(|rows| view::batch(rows, entity, epoch))?;
-                Ok(batch.map(|batch| Item::batch(batch, epoch)))
+                let built_at = self.batch_position();
+                Ok(batch.map(|batch| Item::batch(view::Batch { built_at, ..batch }, epoch)))
             }
         }
     }

@@ -39,6 +39,9 @@ impl Partition {
         if self.tuning.agreed.edition() >= LOCK_WAY_SINCE && !mutants::active("lock-request-overtakes") {
             choose_lock_way(&mut request);
         }
+        if let Request::Partition(Command::CompleteEntityBatch(result)) = &mut request {
+            self.adopt_batch_result(result);
+        }
         let joins = is_joinable || matches!(&request, Request::Partition(command) if joins(command));
         if !joins {
             self.propose_joined(now, outputs)

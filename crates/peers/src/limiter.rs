@@ -264,7 +264,7 @@ mod tests {
             epoch: Epoch::default(),
             instance: InstanceId::parse(entity.as_str()).expect("an id"),
             execution: String::new(),
-            task: Task::Batch { turn: 1, delivered: 1 },
+            task: Task::Batch { turn: 1, delivered: 1, built_at: 0 },
             attempt: 1,
             hand_out: DeliveryId(hand_out),
         }

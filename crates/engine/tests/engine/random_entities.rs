@@ -42,6 +42,7 @@ impl World {
             results,
             state: self.text(),
             keeps_state: self.dice.chance(10),
+            built_at: 0,
             actions: (0..count).map(|_| self.operation_action()).collect(),
         }))
     }

@@ -335,6 +335,7 @@ impl Script {
             results: results.split(',').filter(|one| !one.is_empty()).map(entity_words::result).collect(),
             state: words.get("state"),
             keeps_state: words.has("keeps"),
+            built_at: 0,
             actions: actions.map(|text| entity_words::operation_action(text, self.machine.at)).collect(),
         })
     }

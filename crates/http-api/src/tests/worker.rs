@@ -140,7 +140,7 @@ pub(crate) async fn create_entity(api: &Api, hub: &str, id: &str, state: Option<
     let path = format!("/api/v1/hubs/{}/entities/{id}/signals/set", hub.name());
     assert!(api.plain("POST", &path).await.status.is_success());
     let (token, _) = take(&hub, id, 1).await.remove(0);
-    let Task::Batch { turn, delivered } = token.task else { panic!("{token:?}") };
+    let Task::Batch { turn, delivered, .. } = token.task else { panic!("{token:?}") };
     let (entity, epoch, execution) = (id.to_owned(), token.token_epoch(), token.execution);
     let (state, results) = (state.map(str::to_owned), vec![OperationResult::default()]);
     let command = match state {

@@ -47,3 +47,6 @@ pub use spans::{CommandSpan, HubTracer};
 pub use standby::StandbyGaps;
 pub use token::{Invalid, Task, Token, TokenKey};
 pub use work_item::{Counts, CountsView, Item, Past};
+
+/// The first cluster version in which running work outlives its stream and its partition's leader.
+pub const RETENTION_SINCE: u32 = 6;

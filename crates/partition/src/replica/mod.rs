@@ -8,6 +8,7 @@ pub(super) mod committing;
 mod consistency;
 #[cfg(test)]
 mod consistency_tests;
+mod earlier_terms;
 pub mod freshness;
 mod handle;
 mod leadership;

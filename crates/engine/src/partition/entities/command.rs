@@ -91,6 +91,9 @@ pub struct CompleteEntityBatch {
     /// The operations' actions, in order.
     #[prost(message, repeated, tag = "9")]
     pub actions: Vec<OperationAction>,
+    /// The batch's `built_at`. The leader consumes it before proposing, so it is never logged.
+    #[prost(uint64, tag = "160")]
+    pub built_at: u64,
 }
 
 /// The result of one operation.

@@ -30,6 +30,8 @@ pub struct Batch {
     pub state: Option<String>,
     /// Encoded events, `EntityOperationSignaled` or `EntityOperationCalled`, in order.
     pub operations: Vec<Bytes>,
+    /// The last log index that it reflects, filled in by the leader. 0 confines its result to the leader's term.
+    pub built_at: u64,
 }
 
 /// An entity's current state.
@@ -128,7 +130,7 @@ pub fn batch(rows: &WorkingSet, id: &EntityId, epoch: Epoch) -> Result<Option<Ba
     let operations = events_in_full(&tx, operations)?;
     let state = state(&tx, &entity)?;
     let Entity { id, row } = entity;
-    Ok(Some(Batch { entity: id, execution: row.execution, turn: row.turn, state, operations }))
+    Ok(Some(Batch { entity: id, execution: row.execution, turn: row.turn, state, operations, built_at: 0 }))
 }
 
 fn load(tx: &Transaction, id: &EntityId) -> Loaded<Option<Entity>> {

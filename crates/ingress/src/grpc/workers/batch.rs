@@ -47,7 +47,7 @@ pub(super) async fn settle(
     answer: proto::EntityBatchResult,
 ) -> Result<(), Status> {
     let token = token(hub, &answer.completion_token)?;
-    let (_, delivered) = handed_out(&token)?;
+    let (_, delivered, _) = handed_out(&token)?;
     let count = u32::try_from(answer.results.len()).unwrap_or(u32::MAX);
     if count > delivered {
         return Err(give_up(hub, &token, &format!("{count} results for {delivered} operations")));
@@ -90,7 +90,7 @@ fn check_targets(
 /// Handles a batch whose response cannot be stored.
 pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) -> Result<(), Status> {
     let why = failure.error_message.chars().take(QUOTED_CHARS_MAX).collect::<String>();
-    if let (_, count @ 2..) = handed_out(token)? {
+    if let (_, count @ 2.., _) = handed_out(token)? {
         return Err(give_up(
             hub,
             token,
@@ -111,27 +111,28 @@ pub(super) async fn fail(hub: &Hub, token: &Token, mut failure: FailureDetails) 
 }
 
 async fn upload_payloads(hub: &Hub, token: &Token, outcome: CompleteEntityBatch) -> Result<(), Status> {
-    let (turn, delivered) = handed_out(token)?;
+    let (turn, delivered, built_at) = handed_out(token)?;
     let command = CompleteEntityBatch {
         entity: token.instance.as_str().to_owned(),
         execution: token.execution.clone(),
         epoch: token.token_epoch(),
         turn,
         delivered,
+        built_at,
         ..outcome
     };
     answer_with(hub, token, Box::new(Command::CompleteEntityBatch(command))).await
 }
 
-/// The batch number and operation count in a token.
-fn handed_out(token: &Token) -> Result<(u64, u32), Status> {
-    let Task::Batch { turn, delivered } = token.task else {
+/// The batch number, operation count and log index in a token.
+fn handed_out(token: &Token) -> Result<(u64, u32, u64), Status> {
+    let Task::Batch { turn, delivered, built_at } = token.task else {
         return Err(status::invalid(
             &codes::TOKEN_INVALID,
             "the completion token is not for an entity batch",
         ));
     };
-    Ok((turn, delivered))
+    Ok((turn, delivered, built_at))
 }
 
 pub(in crate::grpc) async fn abandon(

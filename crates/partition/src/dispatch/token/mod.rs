@@ -16,6 +16,7 @@ const VERSION: u8 = 1;
 const KIND_TURN: u8 = 1;
 const KIND_ACTIVITY: u8 = 2;
 const KIND_BATCH: u8 = 3;
+const KIND_BATCH_AT_INDEX: u8 = 4;
 const EXECUTION_HEX: u8 = 1;
 const EXECUTION_TEXT: u8 = 0;
 const MAC_BYTES: usize = 16;
@@ -81,6 +82,8 @@ pub enum Task {
         turn: u64,
         /// How many operations it had.
         delivered: u32,
+        /// The last log index that it reflects; 0 before cluster version 6.
+        built_at: u64,
     },
 }
 
@@ -214,7 +217,14 @@ impl Token {
                     ordinal: from.number_u32()?,
                     task: i32::from_be_bytes(from.array()?),
                 },
-                KIND_BATCH => Task::Batch { turn: from.number()?, delivered: from.number_u32()? },
+                KIND_BATCH => {
+                    Task::Batch { turn: from.number()?, delivered: from.number_u32()?, built_at: 0 }
+                }
+                KIND_BATCH_AT_INDEX => Task::Batch {
+                    turn: from.number()?,
+                    delivered: from.number_u32()?,
+                    built_at: from.number().filter(|index| *index > 0)?,
+                },
                 _ => return None,
             },
             attempt: from.number_u32()?,
@@ -269,10 +279,13 @@ impl TokenRef<'_> {
                 put(&mut out, u64::from(ordinal));
                 out.extend_from_slice(&task.to_be_bytes());
             }
-            Task::Batch { turn, delivered } => {
-                out.push(KIND_BATCH);
+            Task::Batch { turn, delivered, built_at } => {
+                out.push(if built_at == 0 { KIND_BATCH } else { KIND_BATCH_AT_INDEX });
                 put(&mut out, turn);
                 put(&mut out, u64::from(delivered));
+                if built_at > 0 {
+                    put(&mut out, built_at);
+                }
             }
         }
         put(&mut out, u64::from(self.attempt));

@@ -32,7 +32,7 @@ fn activity() -> Token {
 fn batch() -> Token {
     Token {
         instance: InstanceId::parse("@counter@a").expect("an id"),
-        task: Task::Batch { turn: 12, delivered: 100 },
+        task: Task::Batch { turn: 12, delivered: 100, built_at: 0 },
         ..turn()
     }
 }
@@ -49,6 +49,14 @@ const GOLDEN_TURN: &str =
     "AQAAAAcDBQECrAIHb3JkZXItMQEBI0VniavN7wEjRWeJq83vAQkEAAAAAGr9hsAHW80VAk13KQdPz5uULf_z6UKZRIBL";
 const GOLDEN_ACTIVITY: &str =
     "AQAAAAcDBQECrAIHb3JkZXItMQARZ2l2ZW4gYnkgYSBjbGllbnQCrAKAgICAgCAL_____QJNeXvF_cRjS7tYgjCaMDqQkw";
+
+#[test]
+fn a_batch_token_round_trips_with_and_without_its_log_index() {
+    for built_at in [0, 1, u64::MAX] {
+        let token = Token { task: Task::Batch { turn: 12, delivered: 100, built_at }, ..batch() };
+        assert_eq!(Token::parse(&token.sign(&KEY), HUB, &KEY), Ok(token));
+    }
+}
 
 #[test]
 fn a_missing_token_a_foreign_key_and_a_foreign_hub_are_told_apart() {

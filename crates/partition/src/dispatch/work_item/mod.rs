@@ -301,7 +301,8 @@ fn activity_task(activity: &view::ActivityTask) -> Task {
 }
 
 fn batch_task(batch: &view::Batch) -> Task {
-    Task::Batch { turn: batch.turn, delivered: u32::try_from(batch.operations.len()).unwrap_or(u32::MAX) }
+    let delivered = u32::try_from(batch.operations.len()).unwrap_or(u32::MAX);
+    Task::Batch { turn: batch.turn, delivered, built_at: batch.built_at }
 }
 
 fn turn_len(turn: &view::Turn, past: Past, streamed_min: usize) -> usize {

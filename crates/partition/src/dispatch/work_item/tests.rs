@@ -271,6 +271,7 @@ fn batch(state: Option<&str>, operations: &[HistoryEvent]) -> Item {
     let batch = view::Batch {
         entity: EntityId::parse("@counter@a").expect("an id"),
         execution: "e7".into(),
+        built_at: 0,
         turn: 9,
         state: state.map(str::to_owned),
         operations: operations.iter().map(|event| Bytes::from(event.encode_to_vec())).collect(),
