@@ -4,12 +4,12 @@
 //! sends calls, and `routing` tracks leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 
 use engine::catalog::LIMITS_SINCE;
 use engine::id::{HubId, InstanceId, NodeId, PartitionId};
 use partition::address::{Address, Waiting};
-use partition::dispatch::{DeliveryId, Dispatch, Token, Worker};
+use partition::dispatch::{DeliveryId, Dispatch, RETENTION_SINCE, Token, Worker};
 use partition::mailbox::Admission;
 use partition::messages::{Event, Unavailable};
 use partition::serving::Serving;
@@ -29,6 +29,7 @@ use super::backlog::SendBacklog;
 use super::caller::Caller;
 use super::calls::{self, Malformed};
 use super::downloads::Downloads;
+use super::limiter::Responds;
 use super::node_calls::Services;
 use super::pending_calls::{Called, PendingCalls};
 use super::request_ids::RequestIds;
@@ -40,6 +41,7 @@ use super::work::{Items, WorkerRegistry, hubs_of, on_abandoned};
 /// A node's state for forwarding calls and work to and from its peers.
 #[derive(Debug)]
 pub struct Gateway {
+    pub(super) this: Weak<Self>,
     me: NodeId,
     /// The site of this node and its workers.
     site: String,
@@ -88,7 +90,8 @@ impl Gateway {
         links: Links,
         (numbering, pending_calls): (RequestIds, PendingCalls),
     ) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
             me,
             site: site.to_owned(),
             post: Arc::new(SendBacklog::new(links)),
@@ -218,6 +221,7 @@ impl Gateway {
     pub fn forget_hub(&self, hub: HubId) {
         self.close_hub(hub);
         self.routing.forget(hub);
+        self.forget_results(hub);
     }
 
     /// Stops serving all calls.
@@ -284,7 +288,8 @@ impl Gateway {
     /// Handles a response that arrived through `node`. Behind a load balancer its worker may be connected to another
     /// node, which must free the slot.
     fn on_response_via(&self, node: NodeId, dispatch: &Dispatch, token: &Token) {
-        let limiter = self.registry.answered(token).filter(|_| dispatch.has_timeouts());
+        let via = if node == self.me { Responds::Here } else { Responds::Anywhere };
+        let limiter = self.registry.answered(token, via).filter(|_| dispatch.has_timeouts());
         // Each node sees only its own deliveries, and would take time in the worker's queue for running time.
         for (to, hand_out) in limiter.into_iter().flat_map(|limiter| limiter.queued_behind(token)) {
             if to == self.me {
@@ -342,8 +347,17 @@ impl Gateway {
     pub(super) fn begins(&self, key: Key, rank: Rank, address: &Address) {
         let recipients = self.routing.begins(key, rank, address.clone());
         self.registry.led_by(key, (rank, self.me));
-        self.broadcast(recipients, &leads(key, rank, false));
+        let announcement = leads(key, rank, false);
+        let awaits_reports = !self.is_alone() && self.agreed().edition() >= RETENTION_SINCE;
+        if awaits_reports {
+            let nodes = recipients.iter().copied().chain([self.me]).collect();
+            self.with_hub(announcement.hub, |hub| hub.dispatch().begin_takeover(&announcement, nodes));
+        }
+        self.broadcast(recipients, &announcement);
         self.divide(key.0);
+        if awaits_reports {
+            self.report_running(self.me, &announcement);
+        }
     }
 
     pub(super) fn ended(&self, key: Key, rank: Rank) {
@@ -450,7 +464,10 @@ impl Gateway {
         let served = self.served.read().unwrap_or_else(PoisonError::into_inner);
         let hubs: Vec<Arc<ServedHub>> = served.hubs.values().cloned().collect();
         drop(served);
-        hubs.iter().for_each(|hub| hub.watchers().lost(node));
+        for hub in hubs {
+            hub.watchers().lost(node);
+            hub.dispatch().reported(node, None);
+        }
         self.moved(&led);
     }
 
@@ -462,6 +479,9 @@ impl Gateway {
                 self.with_hub(leads.hub, |hub| hub.dispatch().led_elsewhere(key.1));
             }
             self.moved(&[key]);
+            if !leads.ended {
+                self.report_running(from, leads);
+            }
         }
     }
 
@@ -507,6 +527,7 @@ impl FrameHandler for Gateway {
                 self.replicas.get().inspect(|replicas| replicas.on_frame(from, frame));
             }
             Some(Kind::Leaving(_)) => {
+                self.note_leaving(from);
                 self.moved(&self.routing.clear_leaderships(from));
                 self.replicas.get().inspect(|replicas| replicas.on_frame(from, frame));
             }
@@ -524,6 +545,7 @@ impl FrameHandler for Gateway {
                 }
                 on_abandoned(hub, &back);
             }),
+            Some(Kind::RunningWork(report)) => self.on_running_work(from, &report),
             Some(Kind::QuotaRequest(usage)) => self.grant_quotas(from, &usage),
             Some(Kind::QuotaGrant(it)) => self.with_hub(it.hub, |hub| hub.dispatch().quotas_granted(&it)),
             Some(Kind::QueueAdvanced(it)) => {

@@ -5,7 +5,8 @@
 //!
 //! An item counts until its response passes through this node, or the dispatching node reports it. A lost
 //! report is noticed at that node's next delivery, since it never exceeds its share. An item that the
-//! dispatcher has forgotten stops counting, because its response will not be reported.
+//! dispatcher has forgotten stops counting, because its response will not be reported. Activities and entity
+//! batches are still remembered, for their partition's next leader (`work::takeover`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -43,6 +44,18 @@ impl From<&Token> for Out {
 /// Maximum items waiting per worker. Further items are abandoned.
 const WAITING_MAX: usize = 4_096;
 
+/// Maximum remembered items per worker that hold no slot.
+const RETAINED_MAX: usize = 20_000;
+
+/// The nodes through which a worker has responded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Responds {
+    Unknown,
+    Here,
+    /// This node may miss its responses.
+    Anywhere,
+}
+
 #[derive(Debug)]
 struct Item {
     from: NodeId,
@@ -60,6 +73,9 @@ struct Inner {
     shares: BTreeMap<NodeId, PerKind<u32>>,
     /// Items that the worker holds, by dispatching node, in delivery order.
     out: BTreeMap<NodeId, PerKind<BTreeSet<Out>>>,
+    /// Activities and entity batches that the worker holds without a slot.
+    retained: BTreeSet<Out>,
+    responds: Responds,
     waiting: VecDeque<Item>,
     /// The latest activities that no completion has overtaken, in delivery order.
     queued: VecDeque<(NodeId, Out)>,
@@ -77,6 +93,8 @@ impl WorkerLimiter {
             slots,
             shares: BTreeMap::new(),
             out: BTreeMap::new(),
+            retained: BTreeSet::new(),
+            responds: Responds::Unknown,
             waiting: VecDeque::new(),
             queued: VecDeque::new(),
             leaders: BTreeMap::new(),
@@ -94,7 +112,7 @@ impl WorkerLimiter {
         self.lock().shares.insert(node, share);
     }
 
-    /// Releases the items of a node that has stopped dispatching. Other nodes redeliver them.
+    /// Releases the slots of a node that has stopped dispatching.
     #[must_use = "nobody holds these any more"]
     pub(super) fn gone(&self, node: NodeId) -> Vec<Out> {
         let mut inner = self.lock();
@@ -104,7 +122,8 @@ impl WorkerLimiter {
         inner.waiting = stays;
         let out = inner.out.remove(&node).unwrap_or_default();
         inner.wake();
-        let out = Kind::ALL.into_iter().flat_map(|kind| out.of(kind).clone());
+        let out = Kind::ALL.into_iter().flat_map(|kind| out.of(kind).clone()).collect();
+        let out = inner.retain_running(out);
         gone.into_iter().filter_map(|item| item.out).chain(out).collect()
     }
 
@@ -122,13 +141,15 @@ impl WorkerLimiter {
             gone.extend(forgotten);
             forgotten.is_none()
         });
+        let mut sent = Vec::new();
         for outs in inner.out.iter_mut().filter(|(from, _)| **from != node).map(|(_, outs)| outs) {
             for kind in Kind::ALL {
                 let outs = outs.of_mut(kind);
-                gone.extend(outs.iter().filter(|out| out.partition == partition).copied());
+                sent.extend(outs.iter().filter(|out| out.partition == partition).copied());
                 outs.retain(|out| out.partition != partition);
             }
         }
+        gone.extend(inner.retain_running(sent));
         inner.wake();
         gone
     }
@@ -136,9 +157,8 @@ impl WorkerLimiter {
     /// Takes an incoming item. Returns whether it was accepted, and the items found to be completed
     /// elsewhere.
     #[must_use = "an item that is not taken must be given back"]
-    pub(super) fn arrived(&self, from: NodeId, token: Option<&Token>, bytes: Bytes) -> (bool, Vec<Out>) {
+    pub(super) fn arrived(&self, from: NodeId, out: Option<Out>, bytes: Bytes) -> (bool, Vec<Out>) {
         let mut inner = self.lock();
-        let out = token.map(Out::from);
         // An item in flight during a leader change would never be reported as completed.
         let is_forgotten = |out: Out| {
             let leader = inner.leaders.get(&out.partition);
@@ -156,13 +176,46 @@ impl WorkerLimiter {
     }
 
     /// Releases a completed or abandoned item.
-    pub(super) fn answered(&self, token: &Token) {
+    pub(super) fn answered(&self, token: &Token, via: Responds) {
         let out = Out::from(token);
         let mut inner = self.lock();
         let had = inner.out.values_mut().any(|outs| outs.of_mut(out.kind).remove(&out));
+        inner.responds = inner.responds.max(via);
+        if !had {
+            inner.retained.remove(&out);
+        }
         if had && !inner.waiting.is_empty() {
             inner.wake();
         }
+    }
+
+    /// The activities and entity batches that the worker holds of a partition, and whether that is certain.
+    pub(super) fn running(&self, partition: PartitionId) -> (Vec<Out>, bool) {
+        let inner = self.lock();
+        (inner.running().filter(|out| out.partition == partition).collect(), inner.responds == Responds::Here)
+    }
+
+    pub(super) fn running_count(&self) -> usize {
+        self.lock().running().count()
+    }
+
+    /// Forgets the items without a slot, if a failed node may have lost their results.
+    #[must_use = "nobody holds these any more"]
+    pub(super) fn forget_uncertain(&self) -> Vec<Out> {
+        let mut inner = self.lock();
+        if inner.responds == Responds::Here {
+            return Vec::new();
+        }
+        std::mem::take(&mut inner.retained).into_iter().collect()
+    }
+
+    pub(super) fn expect_responses_anywhere(&self) {
+        self.lock().responds = Responds::Anywhere;
+    }
+
+    /// Lets [`Self::next`] return every waiting item.
+    pub(super) fn lift(&self) {
+        self.lock().slots = PerKind { turns: u32::MAX, activities: u32::MAX, batches: u32::MAX };
     }
 
     /// Each node's first activity that may have been waiting for this completed one.
@@ -223,6 +276,19 @@ impl WorkerLimiter {
 }
 
 impl Inner {
+    fn running(&self) -> impl Iterator<Item = Out> {
+        let in_slots = self.out.values().flat_map(|outs| outs.activities.iter().chain(&outs.batches));
+        self.retained.iter().chain(in_slots).copied()
+    }
+
+    /// Takes delivered items that have lost their slots. Returns those that are forgotten.
+    fn retain_running(&mut self, mut outs: Vec<Out>) -> Vec<Out> {
+        self.retained.extend(outs.iter().filter(|out| out.kind != Kind::Turn));
+        outs.retain(|out| out.kind == Kind::Turn);
+        outs.extend((RETAINED_MAX..self.retained.len()).filter_map(|_| self.retained.pop_first()));
+        outs
+    }
+
     fn wake(&mut self) {
         if let Some(stream) = self.stream.take() {
             stream.wake();
@@ -243,7 +309,9 @@ impl Inner {
         let allowed = usize::try_from(share).unwrap_or(usize::MAX).saturating_sub(waiting + 1);
         let Some(outs) = self.out.get_mut(&from).map(|outs| outs.of_mut(kind)) else { return Vec::new() };
         let done = outs.len().saturating_sub(allowed);
-        (0..done).filter_map(|_| outs.pop_first()).collect()
+        let done: Vec<Out> = (0..done).filter_map(|_| outs.pop_first()).collect();
+        // If no response can have been missed, the node has just not seen its smaller share yet.
+        if done.is_empty() || self.responds == Responds::Anywhere { done } else { self.retain_running(done) }
     }
 }
 
@@ -276,7 +344,7 @@ mod tests {
 
     fn arrives(gate: &WorkerLimiter, from: NodeId, token: &Token) {
         let bytes = Bytes::copy_from_slice(&token.hand_out.0.to_be_bytes());
-        assert!(gate.arrived(from, Some(token), bytes).0);
+        assert!(gate.arrived(from, Some(token.into()), bytes).0);
     }
 
     fn next(gate: &WorkerLimiter) -> Option<u64> {
@@ -288,7 +356,10 @@ mod tests {
     fn a_worker_is_behind_on_unread_items_but_not_on_items_without_a_slot() {
         let gate = WorkerLimiter::new(slots(1));
         for hand_out in 1..=3 {
-            assert!(gate.arrived(THERE, Some(&token(hand_out, 0)), vec![0; BACKLOG_BYTES_MAX].into()).0);
+            assert!(
+                gate.arrived(THERE, Some(Out::from(&token(hand_out, 0))), vec![0; BACKLOG_BYTES_MAX].into())
+                    .0
+            );
             assert_eq!(gate.is_behind(), hand_out > 1);
         }
         assert_eq!((next(&gate), gate.is_behind()), (Some(0), true));
@@ -303,9 +374,9 @@ mod tests {
         arrives(&gate, HERE, &first);
         arrives(&gate, THERE, &second);
         assert_eq!((next(&gate), next(&gate)), (Some(1), None));
-        gate.answered(&second);
+        gate.answered(&second, Responds::Here);
         assert_eq!(next(&gate), None, "that was not with the worker");
-        gate.answered(&first);
+        gate.answered(&first, Responds::Here);
         assert_eq!((next(&gate), next(&gate)), (Some(2), None));
     }
 
@@ -326,7 +397,8 @@ mod tests {
         arrives(&gate, THERE, &token(1, 0));
         arrives(&gate, HERE, &token(2, 1));
         assert_eq!((next(&gate), next(&gate)), (Some(1), None), "its answer goes through a third node");
-        assert_eq!(gate.gone(THERE), [Out::from(&token(1, 0))]);
+        assert_eq!(gate.gone(THERE), []);
+        assert_eq!(gate.forget_uncertain(), [Out::from(&token(1, 0))]);
         assert_eq!(next(&gate), Some(2));
     }
 
@@ -340,8 +412,13 @@ mod tests {
         assert_eq!(gate.led_by(PartitionId(1), (Rank::default(), THERE)), []);
         assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), [], "it still does");
         assert_eq!(next(&gate), None);
-        assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), THERE)), [Out::from(&token(1, 0))]);
+        assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), THERE)), []);
         assert_eq!(next(&gate), Some(2));
+        gate.answered(&token(2, 1), Responds::Here);
+        assert_eq!(gate.forget_uncertain(), []);
+        assert_eq!(gate.running(PartitionId(0)), (vec![Out::from(&token(1, 0))], true));
+        gate.answered(&token(1, 0), Responds::Anywhere);
+        assert_eq!(gate.running(PartitionId(0)), (vec![], false));
     }
 
     #[test]
@@ -357,7 +434,7 @@ mod tests {
     fn late_items_and_announcements_of_a_former_leader_take_no_slot() {
         let (gate, later) = (WorkerLimiter::new(slots(1)), Epoch { term: 2, ..Epoch::default() });
         assert_eq!(gate.led_by(PartitionId(0), (later.into(), THERE)), []);
-        assert!(!gate.arrived(HERE, Some(&token(1, 0)), Bytes::new()).0);
+        assert!(!gate.arrived(HERE, Some(Out::from(&token(1, 0))), Bytes::new()).0);
         arrives(&gate, THERE, &Token { epoch: later, ..token(2, 0) });
         assert_eq!(gate.led_by(PartitionId(0), (Rank::default(), HERE)), []);
         assert_eq!(next(&gate), Some(2));
@@ -372,7 +449,7 @@ mod tests {
         arrives(&gate, THERE, &token(2, 1));
         assert_eq!(next(&gate), Some(1));
         assert_eq!(gate.gone(THERE), [Out::from(&token(2, 1))]);
-        gate.answered(&first);
+        gate.answered(&first, Responds::Here);
         assert_eq!(next(&gate), None);
         assert!(gate.arrived(HERE, None, Bytes::from_static(b"11111111")).0, "what has no token");
         assert!(next(&gate).is_some(), "is not counted");

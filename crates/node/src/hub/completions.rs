@@ -4,6 +4,8 @@
 //! until the partition has replied. The matcher runs on the leader's node; a remote matcher frees
 //! the slot when the call reaches it.
 
+use std::sync::Arc;
+
 use engine::id::InstanceId;
 use engine::partition::command::Command;
 use engine::partition::effect::Reply;
@@ -12,6 +14,7 @@ use partition::dispatch::{CommandSpan, Token};
 use partition::joining::joins;
 use partition::messages::{Outcome, Request, Unavailable};
 use peers::route::Answered;
+use peers::work::ResultsInFlight;
 
 use super::request_counts::Counted;
 use crate::hub::Hub;
@@ -129,15 +132,17 @@ impl Hub {
 struct Answering<'a> {
     hub: &'a Hub,
     unfinished: &'a [Token],
+    _in_flight: Option<Arc<ResultsInFlight>>,
 }
 
 impl<'a> Answering<'a> {
     fn begin(hub: &'a Hub, tokens: &'a [Token]) -> Self {
+        let in_flight = tokens.first().and_then(|token| hub.gateway.track_result(token));
         for token in tokens {
             hub.gateway.answered(hub.dispatch(), token);
         }
         hub.dispatch().answered_all(tokens);
-        Self { hub, unfinished: tokens }
+        Self { hub, unfinished: tokens, _in_flight: in_flight }
     }
 
     /// Records the outcome of the first unfinished result.

@@ -40,6 +40,9 @@ pub struct WorkReport {
     pub workers: Vec<(SiteApp, usize)>,
     /// Recently rejected workers, and how long ago that was.
     pub refused: Vec<(SiteApp, Duration)>,
+    /// The labels of workers that do not respond, and for how long.
+    #[serde(default)]
+    pub unresponsive: Vec<(String, Duration)>,
     /// Work that no worker of the owner accepts.
     pub untaken: Vec<Queue>,
     /// Work that workers abandon repeatedly.
@@ -126,6 +129,7 @@ impl WorkReport {
         Self {
             workers: dispatch.parties().into_iter().collect(),
             refused: hub.other_app_workers().lately(now),
+            unresponsive: dispatch.unresponsive_workers().into_iter().take(NAMES_MAX).collect(),
             untaken,
             abandoned,
             gaps: lease.map(|lease| dispatch.standby_gaps(&lease)).unwrap_or_default(),
@@ -136,6 +140,12 @@ impl WorkReport {
         // Every partition leader sees all workers, so counts do not add up.
         merge_by(&mut self.workers, other.workers, |it| it.0.clone(), |sum, it| sum.1 = sum.1.max(it.1));
         merge_by(&mut self.refused, other.refused, |it| it.0.clone(), |sum, it| sum.1 = sum.1.min(it.1));
+        merge_by(
+            &mut self.unresponsive,
+            other.unresponsive,
+            |it| it.0.clone(),
+            |sum, it| sum.1 = sum.1.max(it.1),
+        );
         let queue = |it: &Queue| (it.kind, it.name.clone(), it.version.clone());
         merge_by(&mut self.untaken, other.untaken, queue, |sum, it| sum.waiting += it.waiting);
         let work = |it: &AbandonedItem| (it.kind, it.name.clone(), it.version.clone());

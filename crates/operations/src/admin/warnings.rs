@@ -59,8 +59,17 @@ pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
 pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
     let HubDiagnosis { name, report, .. } = diagnosis;
     let untaken = largest(report.untaken.clone(), |queue| queue.waiting, |queue| no_worker(name, queue));
+    let unresponsive = report.unresponsive.iter().take(NAMES_MAX).map(|(worker, time)| {
+        let detail = format!("hub {name}: worker {worker} has not responded for {}", span(*time));
+        warning(&codes::WORKER_UNRESPONSIVE, detail)
+    });
     let returned = largest(report.abandoned.clone(), |work| work.items, |work| abandoned_items(name, work));
-    untaken.into_iter().chain(returned).chain(super::workers::warnings(diagnosis)).collect()
+    untaken
+        .into_iter()
+        .chain(returned)
+        .chain(unresponsive)
+        .chain(super::workers::warnings(diagnosis))
+        .collect()
 }
 
 /// Warns about rejected workers.

@@ -149,14 +149,34 @@ pub(super) struct Stream {
     pub(super) advanced_at: Duration,
     /// Deliveries from this sequence number on were reported to be behind another node's activities.
     pub(super) queued_from: Option<u64>,
+    /// When it last freed the slot of a delivered item.
+    pub(super) responded_at: Duration,
+    /// Set while it is unresponsive.
+    pub(super) probe: Option<Probe>,
+}
+
+/// The single item with which an unresponsive worker can show that it has recovered.
+#[derive(Debug, Default)]
+pub(super) struct Probe {
+    /// The kinds that it may be given now.
+    pub(super) kinds: PerKind<bool>,
+    pub(super) not_before: Duration,
+    /// Since when the worker owes a response.
+    pub(super) since: Duration,
 }
 
 impl Stream {
+    /// Whether it belongs to no class, and only finishes what it holds.
+    pub(super) fn is_detached(&self) -> bool {
+        self.class == ClassId::default()
+    }
+
     /// Whether it has a free slot for `kind`.
     pub(super) fn has_slot(&self, kind: Kind) -> bool {
         let PerKind { turns, activities, batches } = self.used;
         let spare = if kind == Kind::Activity { self.spare } else { 0 };
         !self.is_reserved
+            && self.probe.as_ref().is_none_or(|probe| *probe.kinds.of(kind))
             && *self.used.of(kind) < self.limits.of(kind).saturating_add(spare)
             && turns + activities + batches < self.concurrency_max
     }
@@ -484,6 +504,11 @@ impl Lanes {
     /// How many items wait.
     pub(super) fn waiting(&self) -> PerKind<usize> {
         self.waiting
+    }
+
+    /// The lanes with waiting items that a class accepts.
+    pub(super) fn ready_for(&self, class: ClassId, kind: Kind) -> impl Iterator<Item = LaneId> {
+        self.classes.get(&class).into_iter().flat_map(move |class| class.ready.of(kind).iter().copied())
     }
 
     /// Whether a class may take a lane's items.

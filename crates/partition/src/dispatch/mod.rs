@@ -32,8 +32,8 @@ mod work_item;
 
 pub use filter::{Filter, Names, Trusted, Whose};
 pub use matcher::{
-    AbandonedItem, DeliveryId, ItemStatus, Load, NAME_OMITTED, Needed, NeededKind, Stage, WorkCounts,
-    WorkerCoverage,
+    AbandonedItem, DeliveryId, ItemStatus, Load, NAME_OMITTED, Needed, NeededKind, Stage, UNCONFIRMED_MAX,
+    WorkCounts, WorkerCoverage,
 };
 pub use offer::{Ended, Kind, Offer, PerKind, Queue, Work};
 pub use options::Options;

@@ -4,6 +4,8 @@
 //! node that leads a partition of its hub. Shares are recomputed when leaders change, and `limiter` enforces
 //! the total.
 
+mod takeover;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,10 +21,12 @@ use runtime::observe::codes;
 use runtime::transport::frame::{self, AbandonedItem, Kind, Work, WorkerGone};
 use tokio::task::AbortHandle;
 
+pub use self::takeover::ResultsInFlight;
+use self::takeover::Takeovers;
 use super::backlog::SendBacklog;
 use super::calls;
 use super::gateway::Gateway;
-use super::limiter::{Out, WorkerLimiter};
+use super::limiter::{Out, Responds, WorkerLimiter};
 use super::routing::{Key, Leaders, Rank};
 use super::served_hub::ServedHub;
 
@@ -38,8 +42,11 @@ pub(super) struct WorkerRegistry {
     near: Mutex<BTreeMap<u64, LocalWorker>>,
     far: Mutex<BTreeMap<(NodeId, u64), RemoteWorker>>,
     /// The worker that holds each delivery.
-    holders: Mutex<BTreeMap<Out, Arc<WorkerLimiter>>>,
+    holders: Mutex<Holders>,
+    takeovers: Takeovers,
 }
+
+type Holders = BTreeMap<Out, (Arc<WorkerLimiter>, Token)>;
 
 /// A worker that is connected here.
 #[derive(Debug)]
@@ -112,7 +119,7 @@ impl LocalWorker {
 }
 
 impl WorkerRegistry {
-    fn holders(&self) -> std::sync::MutexGuard<'_, BTreeMap<Out, Arc<WorkerLimiter>>> {
+    fn holders(&self) -> std::sync::MutexGuard<'_, Holders> {
         self.holders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -156,34 +163,38 @@ impl WorkerRegistry {
 
     /// Handles a lost session: drops the node's workers, and its shares of local ones.
     pub(super) fn lost(&self, node: NodeId) {
+        let has_failed = self.takeovers.lost(node);
         for near in self.near().values_mut() {
             near.announced.remove(&node);
             self.dropped(&near.gate.gone(node));
+            if has_failed {
+                self.dropped(&near.gate.forget_uncertain());
+            }
         }
         self.far().retain(|(of, _), _| *of != node);
     }
 
     /// Frees a slot after a worker's response through this node or another.
-    pub(super) fn answered(&self, token: &Token) -> Option<Arc<WorkerLimiter>> {
+    pub(super) fn answered(&self, token: &Token, via: Responds) -> Option<Arc<WorkerLimiter>> {
         let holder = self.holders().remove(&Out::from(token));
-        holder.inspect(|gate| gate.answered(token))
+        holder.map(|(gate, _)| gate).inspect(|gate| gate.answered(token, via))
     }
 
+    /// Queues an item for its worker. Returns its token if it must be abandoned instead.
     fn arrived(
         &self,
         gate: &Arc<WorkerLimiter>,
         from: NodeId,
-        (token, item): (Option<&Token>, Bytes),
-    ) -> bool {
-        if let Some(token) = token {
-            self.holders().insert(Out::from(token), Arc::clone(gate));
+        (token, item): (Option<Token>, Bytes),
+    ) -> Option<Token> {
+        let out = token.as_ref().map(Out::from);
+        if let Some((out, token)) = out.zip(token) {
+            self.holders().insert(out, (Arc::clone(gate), token));
         }
-        let (is_taken, done) = gate.arrived(from, token, item);
+        let (is_taken, done) = gate.arrived(from, out, item);
         self.dropped(&done);
-        if let (false, Some(token)) = (is_taken, token) {
-            self.dropped(&[Out::from(token)]);
-        }
-        is_taken
+        let rejected = out.filter(|_| !is_taken)?;
+        self.holders().remove(&rejected).map(|(_, token)| token)
     }
 
     /// Notifies the leaders if a worker has fallen behind or caught up. The lock ensures that the last notification is
@@ -212,9 +223,7 @@ impl WorkerRegistry {
         drop(near);
         let Some(hub) = hub(id) else { return };
         let token = token_of(&work.item, hub.dispatch());
-        if !self.arrived(&gate, from, (token.as_ref(), work.item))
-            && let Some(token) = token
-        {
+        if let Some(token) = self.arrived(&gate, from, (token, work.item)) {
             let token = hub.dispatch().sign(&token);
             backlog
                 .send(from, Kind::Abandoned(AbandonedItem { hub: id.0, token, ..AbandonedItem::default() }));
@@ -246,6 +255,7 @@ impl WorkerRegistry {
     /// Removes a remote worker.
     pub(super) fn far_gone(&self, from: NodeId, worker: u64) {
         self.far().remove(&(from, worker));
+        self.takeovers.worker_gone(from, worker);
     }
 }
 
@@ -266,9 +276,16 @@ fn connect_far(
     if let Some(known) =
         far.get_mut(&key).filter(|known| known.slots.are_served() && known.announced.hub == worker_frame.hub)
     {
+        if worker_frame.is_detached {
+            known.slots.detach();
+        }
         known.announced = worker_frame;
         known.slots.is(reading);
         return known.slots.set(slots);
+    }
+    // It only finishes what it holds. Dispatch would take zero slots for "unspecified".
+    if slots == PerKind::default() {
+        return;
     }
     let filter = calls::read_filter(worker_frame.filter.clone());
     let filter = match filter {
@@ -303,6 +320,7 @@ fn connect_far(
         item_bytes_max: worker_frame.item_bytes_max,
         site,
         app,
+        label: worker_frame.label.clone(),
     };
     let stream = hub.dispatch().connect_far(worker, from);
     let slots = stream.slots();
@@ -354,7 +372,8 @@ pub fn token_of(item: &Bytes, dispatch: &Dispatch) -> Option<Token> {
 pub struct Items {
     here: WorkerStream,
     mirror: Option<Mirror>,
-    _presence: partition::dispatch::PresenceGuard,
+    /// `None` once it is detached.
+    presence: Option<partition::dispatch::PresenceGuard>,
 }
 
 /// The additional state of a worker's stream in a cluster.
@@ -371,7 +390,7 @@ impl Items {
         let dispatch = hub.dispatch();
         let presence = hub.links.presence.enter(&worker.site, &worker.app);
         if gateway.is_alone() {
-            return Self { here: dispatch.connect(worker), mirror: None, _presence: presence };
+            return Self { here: dispatch.connect(worker), mirror: None, presence: Some(presence) };
         }
         let slots = dispatch.slots(&worker);
         let worker_frame = frame::Worker {
@@ -383,6 +402,7 @@ impl Items {
             keeps_short: worker.past == Past::KeptShort,
             site: Some(worker.site.clone()),
             app: worker.app.clone(),
+            label: worker.label.clone(),
             item_bytes_max: worker.item_bytes_max,
             concurrency_max: if worker.concurrency_max == u32::MAX { 0 } else { worker.concurrency_max },
             ..frame::Worker::default()
@@ -402,7 +422,7 @@ impl Items {
         gateway.registry().near().insert(number, near);
         gateway.divide(hub.id);
         let mirror = Mirror { number, dispatch: dispatch.clone(), gate, gateway: Arc::clone(gateway) };
-        Self { here, mirror: Some(mirror), _presence: presence }
+        Self { here, mirror: Some(mirror), presence: Some(presence) }
     }
 
     /// Stops all deliveries to this worker. It keeps the items that it holds.
@@ -417,11 +437,41 @@ impl Items {
         }
     }
 
+    /// Disconnects the worker, except that it keeps its activities and entity batches until this is dropped. The
+    /// caller must abandon whatever [`Self::poll_next`] still returns.
+    pub fn detach(&mut self) {
+        self.presence = None;
+        self.stop_deliveries();
+        self.here.slots().detach();
+        let Some(Mirror { number, gateway, gate, .. }) = &self.mirror else { return };
+        gate.lift();
+        if let Some(near) = gateway.registry().near().get_mut(number) {
+            near.worker.is_detached = true;
+            near.announced.keys().for_each(|node| gateway.send(*node, near.with(PerKind::default())));
+        }
+    }
+
+    /// How many activities and entity batches the worker holds.
+    pub fn running(&self) -> usize {
+        match &self.mirror {
+            Some(mirror) => mirror.gate.running_count(),
+            None => {
+                let PerKind { activities, batches, .. } = self.here.unanswered();
+                (activities + batches) as usize
+            }
+        }
+    }
+
+    /// Notes that a proxy may send the worker's responses to any node.
+    pub fn expect_responses_anywhere(&self) {
+        self.mirror.iter().for_each(|mirror| mirror.gate.expect_responses_anywhere());
+    }
+
     /// Whether the worker has responded to every delivery.
     pub fn are_answered(&self) -> bool {
         match &self.mirror {
             Some(mirror) => mirror.gate.is_empty(),
-            None => self.here.is_answered(),
+            None => self.here.unanswered() == PerKind::default(),
         }
     }
 
@@ -440,9 +490,7 @@ impl Items {
                 Poll::Pending => return Poll::Pending,
             };
             let token = token_of(&item, &mirror.dispatch);
-            if !registry.arrived(&mirror.gate, me, (token.as_ref(), item))
-                && let Some(token) = token
-            {
+            if let Some(token) = registry.arrived(&mirror.gate, me, (token, item)) {
                 mirror.dispatch.abandoned(&token);
             }
         }
@@ -453,7 +501,8 @@ impl Drop for Mirror {
     fn drop(&mut self) {
         let registry = self.gateway.registry();
         let near = registry.near().remove(&self.number);
-        registry.holders().retain(|_, gate| !Arc::ptr_eq(gate, &self.gate));
+        registry.holders().retain(|_, (gate, _)| !Arc::ptr_eq(gate, &self.gate));
+        registry.takeovers.worker_gone(self.gateway.me(), self.number);
         for node in near.iter().flat_map(|near| near.announced.keys()) {
             self.gateway.send(*node, Kind::WorkerGone(WorkerGone { worker: self.number }));
         }

@@ -512,6 +512,12 @@ pub const SETTINGS: &[Setting] = &[
         "Retry an activity once after it has run this long without a result, and fail it at the second timeout. `outlast hub limit` overrides this per activity. `0s` disables the timeout. The first attempt keeps running and occupies its slot, and the first result wins. Use the same value on all nodes.",
     ),
     setting(
+        "work.proxy_grace",
+        span(0, HOUR),
+        "0s",
+        "How long a worker behind a gRPC proxy keeps its running activities and entity batches after its stream closes. Such a proxy hides whether the worker is stopping gracefully or was killed, so this also delays a killed worker's work. Direct connections and TCP proxies need no setting.",
+    ),
+    setting(
         "work.item_bytes_max",
         Kind::Bytes { min: 4 * MIB, max: 256 * MIB },
         "4MiB",

@@ -265,6 +265,8 @@ pub struct Storage {
 pub struct Work {
     /// `work.activity_timeout`
     pub activity_timeout: Duration,
+    /// `work.proxy_grace`
+    pub proxy_grace: Duration,
     /// `work.item_bytes_max`
     pub item_bytes_max: usize,
     /// `work.redeliveries_max`
@@ -325,6 +327,7 @@ impl Config {
             events: read_events(&read),
             work: Work {
                 activity_timeout: read.time("work.activity_timeout"),
+                proxy_grace: read.time("work.proxy_grace"),
                 item_bytes_max: read.size("work.item_bytes_max"),
                 redeliveries_max: read.count("work.redeliveries_max"),
                 termination_wait: read.time("work.termination_wait"),

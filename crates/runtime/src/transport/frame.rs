@@ -19,7 +19,7 @@ pub struct Frame {
     /// The payload. `None` for a later version's message, which is ignored.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 110, 130, 131, 132"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 110, 130, 131, 132, 160"
     )]
     pub kind: Option<Kind>,
     /// The cluster version as known to the sender; 0 from an edition 3 node.
@@ -63,6 +63,9 @@ pub enum Kind {
     /// A worker has completed an activity ahead of one of the receiver's. From edition 5 on.
     #[prost(message, tag = "132")]
     QueueAdvanced(QueueAdvanced),
+    /// The reply to a new leader's announcement. Nodes before edition 6 neither send nor read it.
+    #[prost(message, tag = "160")]
+    RunningWork(RunningWork),
     /// Subscribes to changes of an instance.
     #[prost(message, tag = "9")]
     Watch(Watch),
@@ -237,6 +240,28 @@ pub struct Worker {
     /// The largest work item that it accepts, if known. An edition 4 node applies its own limit.
     #[prost(uint32, optional, tag = "130")]
     pub item_bytes_max: Option<u32>,
+    /// Its stream has ended, and it keeps its activities and entity batches. From edition 6 on.
+    #[prost(bool, tag = "160")]
+    pub is_detached: bool,
+    /// Describes it in health findings. Nodes before edition 6 omit it.
+    #[prost(string, tag = "161")]
+    pub label: String,
+}
+
+/// The activities and entity batches of one partition that one of the sender's workers is running.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RunningWork {
+    /// The announcement that this replies to.
+    #[prost(message, required, tag = "1")]
+    pub leader: LeaderAnnouncement,
+    /// See [`Worker::worker`]. Absent in the sender's last frame for this announcement.
+    #[prost(uint64, optional, tag = "2")]
+    pub worker: Option<u64>,
+    #[prost(string, repeated, tag = "3")]
+    pub tokens: Vec<String>,
+    /// The worker responds only through the sender, which therefore knows that these have not ended.
+    #[prost(bool, tag = "4")]
+    pub is_exact: bool,
 }
 
 /// A node's usage of a hub's limits, or the shares granted to it.

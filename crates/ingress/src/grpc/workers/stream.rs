@@ -140,6 +140,7 @@ fn worker(request: proto::GetWorkItemsRequest, (site, app): (String, String)) ->
         past: if request.capabilities.contains(&streaming) { Past::Streamed } else { Past::Inline },
         site,
         app,
+        label: String::new(),
     })
 }
 

@@ -15,6 +15,7 @@ impl Matcher {
         self.recent_sticky_workers.clear();
         let gone = self.items.ids_where(|item| item.partition == partition);
         gone.into_iter().for_each(|id| self.remove(id));
+        self.forget_takeover(partition);
     }
 
     /// Releases the slots of a partition that another node leads. Workers may exceed their concurrency limit
@@ -32,6 +33,7 @@ impl Matcher {
         work: WorkName<'_>,
         epoch: Epoch,
     ) -> Option<StreamId> {
-        self.delivery(hand_out, work, epoch).map(|out| out.stream)
+        let own = self.delivery(hand_out, work, epoch);
+        own.or_else(|| self.inherited_delivery(hand_out, work, epoch)).map(|out| out.stream)
     }
 }

@@ -30,6 +30,16 @@ pub(super) struct Isolation {
     deferred: Option<(Assignment, Duration)>,
 }
 
+/// How a worker gives up its items.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Departure {
+    Disconnect,
+    /// It keeps the activities and entity batches that it has received.
+    Detach,
+    /// It loses those too.
+    AfterDetach,
+}
+
 impl Item {
     pub(super) fn isolation_bound(&self) -> Duration {
         ISOLATION_FOR * (1 << self.losses.saturating_sub(SUSPECT_AFTER).min(DOUBLINGS_MAX))
@@ -38,11 +48,16 @@ impl Item {
 
 impl Matcher {
     /// Redelivers the items of a worker that has disconnected.
-    pub(super) fn redeliver_from(&mut self, stream: StreamId) {
-        let held = self.hand_outs.ids_where(|out| out.stream == stream);
+    pub(super) fn redeliver_from(&mut self, stream: StreamId, departure: Departure) {
+        let mut held = self.hand_outs.ids_where(|out| out.stream == stream);
         let delivered = held.iter().filter_map(|id| self.hand_outs.get(id)?.out).count();
         // Other nodes' deliveries to this worker are unknown here.
-        let was_alone = !self.is_shared && delivered == 1;
+        let was_alone = !self.is_shared && delivered == 1 && departure != Departure::AfterDetach;
+        if departure == Departure::Detach {
+            held.retain(|id| {
+                self.hand_outs.get(id).is_some_and(|it| it.kind == Kind::Turn || it.out.is_none())
+            });
+        }
         let isolated = self.isolation.as_ref().map(|isolation| isolation.hand_out);
         for hand_out in held.into_iter().rev() {
             let item = self.held(hand_out);

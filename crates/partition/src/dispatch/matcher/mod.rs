@@ -11,6 +11,7 @@
 //! Out --(abandoned)--> Delayed      Answered --(unanswered)--> Delayed     Delayed --(tick)--> Waiting
 //! ```
 
+mod batch_pace;
 mod cleanup;
 mod coverage;
 mod eviction;
@@ -22,11 +23,14 @@ mod rejections;
 mod restrictions;
 mod status;
 mod sticky;
+mod takeover;
 mod timeouts;
+mod unresponsive;
 
 pub use coverage::{Needed, NeededKind, WorkCounts, WorkerCoverage};
 pub use reassignment::NAME_OMITTED;
 pub use status::{AbandonedItem, ItemStatus, Load, Stage};
+pub use takeover::UNCONFIRMED_MAX;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,13 +39,15 @@ use std::time::Duration;
 use engine::catalog::{ActivityLimit, LeasePolicy, WorkerGrant};
 use engine::id::{Epoch, PartitionId};
 
-use self::isolation::Isolation;
+use self::batch_pace::BatchPace;
+use self::isolation::{Departure, Isolation};
 use self::limits::Limits;
 use self::sticky::{RecentStickyWorkers, StickyWorker};
+use self::takeover::{Inheritance, Takeover};
 use self::timeouts::Timer;
 use super::fair_queue::Place;
 use super::filter::{Eligibility, Trusted, Whose};
-use super::lanes::{End, ItemId, LaneId, LaneKey, Lanes, Restriction, Stream, StreamId};
+use super::lanes::{ClassId, End, ItemId, LaneId, LaneKey, Lanes, Restriction, Stream, StreamId};
 use super::offer::{Ended, Kind, Offer, PerKind, Work, WorkName};
 use super::options::Options;
 use super::quota::ISOLATION;
@@ -107,6 +113,7 @@ struct Item {
     setbacks: u32,
     /// Workers that disconnected while holding it among other items, or in isolation.
     losses: u32,
+    /// Activity timeouts, or recalls of a turn from unresponsive workers.
     timeouts: u8,
     /// Number of times that workers abandoned it.
     given_back: u32,
@@ -132,6 +139,8 @@ struct DeliveryAttempt {
     /// Orders deliveries, which partitions build in any order.
     sequence: u64,
     timer: Timer,
+    /// The size of an entity batch.
+    operations: u32,
     /// The activity limit that it counts against.
     quota: Option<Arc<str>>,
 }
@@ -176,6 +185,11 @@ pub(super) struct Matcher {
     last_size_limit: Option<SizeLimit>,
     /// Other nodes dispatch to the same workers.
     is_shared: bool,
+    /// Invariant: the number of detached `streams`.
+    detached: usize,
+    takeovers: BTreeMap<PartitionId, Takeover>,
+    inherited: Inheritance,
+    batch_pace: BatchPace,
     redelivered: u64,
     next_id: u64,
     next_check: Duration,
@@ -250,7 +264,11 @@ impl Matcher {
         };
         let id = self.items.insert(item);
         self.by_work.insert(hash, position, id);
-        self.place(id, End::Back);
+        if self.takeovers.is_empty() && self.inherited.is_empty() {
+            self.place(id, End::Back);
+        } else {
+            self.place_unless_running(id);
+        }
     }
 
     fn join_lane(&mut self, offer: &Offer) -> LaneId {
@@ -315,6 +333,7 @@ impl Matcher {
 
     /// A completion of this work was applied.
     pub(super) fn ended(&mut self, work: WorkName<'_>, ended: Ended) {
+        self.inherited_ended(work, ended);
         let Some((id, item)) = self.find(work).and_then(|id| Some((id, self.items.get_mut(&id)?))) else {
             return;
         };
@@ -368,11 +387,29 @@ impl Matcher {
     /// Removes a worker and redelivers its items.
     pub(super) fn disconnect(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(&id) else { return };
-        self.last_size_limit = self.lanes.taker(stream.class).map(|profile| profile.size);
-        self.lanes.leave_class(stream.class, id);
+        if stream.is_detached() {
+            self.detached -= 1;
+            self.redeliver_from(id, Departure::AfterDetach);
+            return self.prune_inherited();
+        }
+        self.leave(id, stream.class, Departure::Disconnect);
+    }
+
+    /// Like [`Self::disconnect`], but the worker keeps its delivered activities and entity batches.
+    pub(super) fn detach(&mut self, id: StreamId) {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.is_detached()) else { return };
+        let class = std::mem::take(&mut stream.class);
+        (stream.limits, stream.spare, stream.probe) = (PerKind::default(), 0, None);
+        self.detached += 1;
+        self.leave(id, class, Departure::Detach);
+    }
+
+    fn leave(&mut self, id: StreamId, class: ClassId, departure: Departure) {
+        self.last_size_limit = self.lanes.taker(class).map(|profile| profile.size);
+        self.lanes.leave_class(class, id);
         self.evict_sticky_workers(|sticky_worker| sticky_worker.stream == id);
         self.end_pauses(id);
-        self.redeliver_from(id);
+        self.redeliver_from(id, departure);
         // The workers that remain may all have rejected what this one ran.
         self.forget_rejections(Duration::MAX);
     }
@@ -385,11 +422,14 @@ impl Matcher {
         work: WorkName<'_>,
         epoch: Epoch,
     ) -> Option<Duration> {
+        self.inherited_answered(hand_out, work, epoch);
         let &DeliveryAttempt { stream, kind, past, sequence, out, .. } =
             self.delivery(hand_out, work, epoch)?;
         let sticky_worker = matches!(past, Past::Kept | Past::Known).then_some(stream);
         if kind == Kind::Activity {
             self.note_completion(stream, sequence);
+        } else if kind == Kind::Batch {
+            self.measure_batch(hand_out);
         }
         if let Some(item) = self.held(hand_out).and_then(|id| self.items.get_mut(&id)) {
             (item.state, item.sticky_worker) = (State::Answered { hand_out }, sticky_worker);
@@ -404,6 +444,7 @@ impl Matcher {
 
     /// A response could not be forwarded to the partition. This does not count as an attempt.
     pub(super) fn unanswered(&mut self, hand_out: DeliveryId, work: &Work) {
+        self.release_inherited(work.name(), |it| it.issued.0 == hand_out && it.is_answered);
         if let Some(item) = self.answer_is_void(hand_out, work) {
             item.attempts = item.attempts.saturating_sub(1);
         }
@@ -418,6 +459,7 @@ impl Matcher {
     /// Redelivers an abandoned item to a worker that may have the right version, or else after a
     /// delay. This does not count as an attempt, because the worker is alive.
     pub(super) fn abandoned(&mut self, hand_out: DeliveryId, work: &Work, epoch: Epoch) {
+        self.release_inherited(work.name(), |it| it.issued == (hand_out, epoch) && !it.is_answered);
         if self.is(hand_out, work, epoch)
             && (self.redeliver_with_history(hand_out)
                 || self.pass_on(hand_out)
@@ -433,6 +475,7 @@ impl Matcher {
 
     /// Redelivers an item after an invalid response, counting an attempt.
     pub(super) fn on_invalid_response(&mut self, hand_out: DeliveryId, work: &Work, epoch: Epoch) {
+        self.release_inherited(work.name(), |it| it.issued == (hand_out, epoch));
         self.back(hand_out, work, epoch);
         self.answer_is_void(hand_out, work);
     }
@@ -480,6 +523,7 @@ impl Matcher {
     pub(super) fn tick(&mut self, now: Duration) {
         self.now = self.now.max(now);
         self.refresh_quotas();
+        self.finish_takeovers();
         while let Some((due, id)) = self.delayed.first().copied() {
             if due > self.now {
                 break;
@@ -495,6 +539,8 @@ impl Matcher {
             let now = self.now;
             self.evict_sticky_workers(|sticky_worker| sticky_worker.until <= now);
             self.recent_sticky_workers.expire(now);
+            self.prune_inherited();
+            self.check_responsiveness();
             self.recall_slow_work();
             self.check_activity_timeouts();
             self.advance_isolation();
@@ -515,26 +561,12 @@ impl Matcher {
             && self.sticky_workers.is_empty()
             && self.recent_sticky_workers.is_empty()
             && self.restricted.is_empty()
+            && self.takeovers.is_empty()
             && self.rejecting.is_empty());
         let check = is_busy.then_some(self.next_check);
         match (delayed, check) {
             (Some(delayed), Some(check)) => Some(delayed.min(check)),
             (delayed, check) => delayed.or(check),
-        }
-    }
-
-    fn recall_slow_work(&mut self) {
-        let slow = |out: &DeliveryAttempt| {
-            let max = self.options.turn_max.filter(|_| out.kind != Kind::Activity);
-            out.out.zip(max).is_some_and(|((_, since), max)| since + max <= self.now)
-        };
-        let slow = self.hand_outs.ids_where(slow);
-        for hand_out in slow {
-            // The slot stays occupied, because the worker may still be running the item.
-            let stream = self.hand_outs.get(&hand_out).map(|out| out.stream);
-            if let Some(id) = self.held(hand_out) {
-                self.again(id, stream);
-            }
         }
     }
 
@@ -629,6 +661,9 @@ impl Matcher {
         };
         let kind = item.work.kind();
         *stream.used.of_mut(kind) += 1;
+        if let Some(probe) = &mut stream.probe {
+            (probe.kinds, probe.not_before) = (PerKind::default(), self.now + unresponsive::PROBE_EVERY);
+        }
         let is_full = !stream.has_slot(kind);
         let is_suspect =
             item.losses > 0 && self.lanes.key(item.lane).is_some_and(|(key, _)| key.is_isolated());
@@ -677,6 +712,7 @@ impl Matcher {
             out: None,
             sequence: 0,
             timer: Timer::Queued,
+            operations: 0,
             quota,
         };
         let hand_out = self.hand_outs.insert(out);
@@ -702,16 +738,20 @@ impl Matcher {
             self.release(name);
         }
         if let Some(stream) = self.streams.get_mut(&out.stream) {
-            let was_full = !stream.has_slot(out.kind);
+            let has_recovered = out.out.is_some() && stream.probe.take().is_some();
+            if out.out.is_some() {
+                stream.responded_at = self.now;
+            }
+            let was_full = has_recovered || !stream.has_slot(out.kind);
             *stream.used.of_mut(out.kind) -= 1;
             stream.overdue -= u32::from(out.timer == Timer::Expired);
             stream.spare = stream.spare.min(stream.overdue);
-            let is_shared = stream.concurrency_max < u32::MAX;
+            let frees_all_kinds = has_recovered || stream.concurrency_max < u32::MAX;
             // Otherwise the worker is already marked as free, and nothing can be waiting for it.
             if was_full || out.quota.is_some() || out.timer == Timer::Expired {
                 self.mark(out.stream);
                 // Try other kinds first, so that one kind cannot starve them.
-                for kind in Kind::ALL.into_iter().filter(|kind| is_shared && *kind != out.kind) {
+                for kind in Kind::ALL.into_iter().filter(|kind| frees_all_kinds && *kind != out.kind) {
                     self.fill(out.stream, kind);
                 }
                 self.fill(out.stream, out.kind);

@@ -25,9 +25,9 @@ const PAUSED_MAX: usize = 10_000;
 pub const NAME_OMITTED: &str = "*";
 
 impl Matcher {
-    /// Whether a worker holds anything.
-    pub(in crate::dispatch) fn has_out(&self, id: StreamId) -> bool {
-        self.hand_outs.values().any(|out| out.stream == id)
+    /// A worker's occupied slots.
+    pub(in crate::dispatch) fn used_slots(&self, id: StreamId) -> PerKind<u32> {
+        self.streams.get(&id).map(|stream| stream.used).unwrap_or_default()
     }
 
     /// Reassigns an item that the worker has not registered, without counting an attempt. The response is

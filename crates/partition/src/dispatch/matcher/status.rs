@@ -86,7 +86,7 @@ impl Matcher {
         Load {
             waiting: self.lanes.waiting(),
             in_flight: self.handed_out,
-            workers: self.streams.len(),
+            workers: self.streams.len() - self.detached,
             redelivered: self.redelivered,
         }
     }

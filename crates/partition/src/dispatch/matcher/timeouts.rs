@@ -15,7 +15,7 @@ use super::{Action, DeliveryId, ItemId, Kind, LaneId, Matcher, Restriction, Stre
 /// Stands for the worker of a hand-out that only records a failure. Real ids start at 1.
 const NO_WORKER: StreamId = StreamId(0);
 
-/// The timeout state of a delivered activity.
+/// The timeout state of a delivered activity. A turn is `Running` once it has made its worker unresponsive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Timer {
     /// It may still wait for a thread.

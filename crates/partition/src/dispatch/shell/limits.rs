@@ -55,7 +55,7 @@ impl Dispatch {
         self.change_now(Matcher::refresh_quotas_locally);
     }
 
-    fn change_now<T>(&self, step: impl FnOnce(&mut Matcher) -> T) -> T {
+    pub(super) fn change_now<T>(&self, step: impl FnOnce(&mut Matcher) -> T) -> T {
         let now = self.0.measure.clock.monotonic();
         self.change(|matcher| {
             matcher.it_is(now);

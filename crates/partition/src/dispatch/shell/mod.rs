@@ -4,6 +4,7 @@
 
 mod delivery;
 mod limits;
+mod takeover;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -112,6 +113,8 @@ pub struct Worker {
     pub site: String,
     /// Its app; empty if unspecified.
     pub app: String,
+    /// Describes it in health findings.
+    pub label: String,
 }
 
 #[doc(hidden)]
@@ -127,6 +130,7 @@ impl Worker {
             item_bytes_max: None,
             site: site.to_owned(),
             app: String::new(),
+            label: String::new(),
         }
     }
 }
@@ -269,13 +273,13 @@ impl Dispatch {
 
     fn connect_with(&self, worker: Worker, node: Option<NodeId>) -> WorkerStream {
         let slots = self.slots(&worker);
-        let Worker { filter, past, site, app, concurrency_max, item_bytes_max, slots: _ } = worker;
+        let Worker { filter, past, site, app, concurrency_max, item_bytes_max, label, slots: _ } = worker;
         let size = SizeLimit {
             declared: item_bytes_max.map(|bytes| bytes as usize),
             transport: node.map(|_| WORK_BYTES_MAX),
             streams_history: past != Past::Inline,
         };
-        let route = Arc::new(Route::new(past, size, node));
+        let route = Arc::new(Route::new(past, size, node, label));
         let mut inner = self.lock();
         let profile = Eligibility { size, ..Eligibility::new(filter, site, app) };
         let id = inner.matcher.connect(profile, slots, concurrency_max);
@@ -405,6 +409,13 @@ impl Dispatch {
     /// Delayed items that were abandoned at least `times_min` times.
     pub fn abandoned_items(&self, times_min: u32) -> Vec<AbandonedItem> {
         self.lock().matcher.abandoned_items(times_min)
+    }
+
+    /// The label of each unresponsive worker, and how long it has owed a response.
+    pub fn unresponsive_workers(&self) -> Vec<(String, Duration)> {
+        let inner = self.lock();
+        let streams = inner.matcher.unresponsive().into_iter();
+        streams.filter_map(|(id, time)| Some((inner.routes.get(&id)?.label.clone(), time))).collect()
     }
 
     /// Counts of waiting and in-flight items.

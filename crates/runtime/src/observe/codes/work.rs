@@ -143,4 +143,9 @@ super::codes! { WORK_CODES
         "It starts when the limit allows. Other activities are not affected."
         "Show or change the limits with `outlast hub limit HUB`."
     }
+    Warning WORKER_UNRESPONSIVE "OL-3060" "worker is connected but does not respond" {
+        "A worker has held an orchestration turn for 30 seconds and responded to nothing. It may be frozen behind a proxy that answers its keepalives, or all of its threads may be blocked."
+        "Its turns move to other workers. Until it responds, it gets only one trial item every 30 seconds. Its activities stay with it until it disconnects or they time out."
+        "Check the worker's logs, and restart it. If long activities occupy all of its threads, give it more threads or fewer activity slots."
+    }
 }

@@ -8,7 +8,9 @@ mod eviction;
 mod isolation;
 mod limits;
 mod ownership;
+mod retention;
 mod timeouts;
+mod unresponsive;
 mod workers;
 
 use super::super::filter::{Filter, Names};
@@ -137,8 +139,9 @@ impl Matcher {
             }
             assert_eq!(used.get(&id).copied().unwrap_or_default(), stream.used, "slots of {id:?}");
             assert!(
-                stream.used.turns <= stream.limits.turns
-                    && stream.used.activities <= stream.limits.activities
+                stream.is_detached()
+                    || stream.used.turns <= stream.limits.turns
+                        && stream.used.activities <= stream.limits.activities
             );
         }
         let delayed = self.items.values().filter(|item| matches!(item.state, State::Delayed { .. })).count();

@@ -80,9 +80,16 @@ impl Grant {
             return Some(self.refuse(&item, &codes::REDELIVERED_TOO_OFTEN, reason));
         }
         let bytes_max = self.bytes_max();
-        if let Item::Batch(batch, _) = &mut item {
+        if let Item::Batch(batch, epoch) = &mut item {
             work_item::shorten(batch, bytes_max);
-            let taken = self.dispatch.lock().narrowing.take(&self.assignment.work, batch.operations.len());
+            let mut inner = self.dispatch.lock();
+            if inner.matcher.bind_batch(self.assignment.hand_out, batch, *epoch) {
+                self.dispatch.unlock(inner);
+                return None;
+            }
+            let ready = inner.narrowing.take(&self.assignment.work, batch.operations.len());
+            let taken = inner.matcher.size_batch(self.assignment.hand_out, ready);
+            drop(inner);
             batch.operations.truncate(taken);
         }
         let token = item.token(shell.hub, &self.assignment);
@@ -171,9 +178,9 @@ impl WorkerStream {
         self.route.poll_next(context)
     }
 
-    /// Whether the worker has responded to every delivery.
-    pub fn is_answered(&self) -> bool {
-        !self.dispatch.lock().matcher.has_out(self.id)
+    /// The deliveries to which the worker has not responded.
+    pub fn unanswered(&self) -> PerKind<u32> {
+        self.dispatch.lock().matcher.used_slots(self.id)
     }
 
     /// Its worker's slots.
@@ -199,6 +206,11 @@ impl Slots {
     /// Sets the read state that the worker's node reported.
     pub fn is(&self, reading: Reading) {
         self.route.set_reading(reading);
+    }
+
+    /// Ends deliveries and reassigns the worker's turns. It keeps its other items until its stream is dropped.
+    pub fn detach(&self) {
+        self.dispatch.change(|matcher| matcher.detach(self.id));
     }
 
     /// Sets the slot limits. The caller must not exceed those that the worker connected with, or is allowed.

@@ -22,6 +22,7 @@ pub(in crate::dispatch) struct Route {
     pub(super) size: SizeLimit,
     /// The node that the worker is connected to, if it is another.
     pub(in crate::dispatch) node: Option<NodeId>,
+    pub(in crate::dispatch) label: String,
     queue: Mutex<Queue>,
 }
 
@@ -40,9 +41,9 @@ impl std::fmt::Debug for Route {
 }
 
 impl Route {
-    pub(in crate::dispatch) fn new(past: Past, size: SizeLimit, node: Option<NodeId>) -> Self {
+    pub(in crate::dispatch) fn new(past: Past, size: SizeLimit, node: Option<NodeId>, label: String) -> Self {
         let queue = Queue { items: VecDeque::new(), backlog: Backlog::new(), reader: None, is_closed: false };
-        Self { past, size, node, queue: Mutex::new(queue) }
+        Self { past, size, node, label, queue: Mutex::new(queue) }
     }
 
     /// Whether another item may be built now.
@@ -123,7 +124,7 @@ mod tests {
 
     #[test]
     fn the_latest_reader_is_woken_once_for_a_burst_and_when_the_route_closes() {
-        let route = Route::new(Past::Inline, SizeLimit::default(), None);
+        let route = Route::new(Past::Inline, SizeLimit::default(), None, String::new());
         let wakes = Arc::new(Wakes::default());
         let waker = Waker::from(Arc::clone(&wakes));
         let next = || route.poll_next(&Context::from_waker(&waker));
