@@ -3,12 +3,12 @@
 //! `transport` makes the connection that uses them.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
+use http::HeaderValue;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
-use tonic::metadata::AsciiMetadataValue;
 
 use crate::error::Error;
 
@@ -27,9 +27,30 @@ use crate::error::Error;
 /// ```
 #[derive(Clone)]
 pub struct Access {
-    pub(super) proof: AsciiMetadataValue,
+    pub(super) proof: Bearer,
     /// `None` uses the system's CA certificates.
     pub(super) authorities: Option<RootCertStore>,
+}
+
+/// The current `authorization` header, and whether it has been renewed. Clones share it.
+#[derive(Debug, Clone)]
+pub(super) struct Bearer(Arc<RwLock<(HeaderValue, bool)>>);
+
+impl Bearer {
+    pub(super) fn header(&self) -> HeaderValue {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).0.clone()
+    }
+
+    pub(super) fn was_renewed(&self) -> bool {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).1
+    }
+}
+
+fn header_of(token: &str) -> Result<HeaderValue, Error> {
+    let header = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+    let mut header = header.map_err(|_| Error::Invalid("token".to_owned()))?;
+    header.set_sensitive(true);
+    Ok(header)
 }
 
 impl fmt::Debug for Access {
@@ -50,10 +71,25 @@ impl Access {
     /// # Errors
     /// The token contains invalid characters.
     pub fn token(text: &str) -> Result<Self, Error> {
-        let bearer = AsciiMetadataValue::try_from(format!("Bearer {}", text.trim()));
-        let mut bearer = bearer.map_err(|_| Error::Invalid("token".to_owned()))?;
-        bearer.set_sensitive(true);
-        Ok(Self { proof: bearer, authorities: None })
+        Ok(Self { proof: Bearer(Arc::new(RwLock::new((header_of(text)?, false)))), authorities: None })
+    }
+
+    /// Replaces the token in every client and worker that uses this value or a clone of it. Call it before the
+    /// current token expires. A worker keeps its running activities.
+    ///
+    /// ```
+    /// let access = outlast_sdk::Access::token("first")?;
+    /// let worker = outlast_sdk::Worker::new("https://orders.example:4001").access(access.clone());
+    /// access.renew("second")?;
+    /// # Ok::<(), outlast_sdk::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The token contains invalid characters. The current one stays in use.
+    pub fn renew(&self, token: &str) -> Result<(), Error> {
+        let header = header_of(token)?;
+        *self.proof.0.write().unwrap_or_else(PoisonError::into_inner) = (header, true);
+        Ok(())
     }
 
     /// Verifies the server against the CA certificates in `pem` instead of the system's. Repeated calls add

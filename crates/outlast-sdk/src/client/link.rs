@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
-use http::HeaderMap;
+use http::{HeaderMap, header};
 use outlast_proto::durable_task as pb;
 use pb::task_hub_sidecar_service_client::TaskHubSidecarServiceClient;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Status};
 
-use super::access::Access;
+use super::access::{Access, Bearer};
 use super::transport::{Deadline, Opening, Transport};
 use super::unary;
 use crate::error::Error;
@@ -29,7 +29,7 @@ pub(crate) struct Link {
     /// Whether the address has an explicit scheme.
     has_scheme: bool,
     stub: Stub,
-    proof: Option<AsciiMetadataValue>,
+    proof: Option<Bearer>,
     pub(super) hub: Option<AsciiMetadataValue>,
     worker: Option<AsciiMetadataValue>,
     pub(crate) deadline: Duration,
@@ -96,13 +96,23 @@ impl Link {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
+    /// Sets the current token.
+    pub(super) fn authorize(&self, headers: &mut HeaderMap) {
+        if let Some(bearer) = &self.proof {
+            headers.insert(header::AUTHORIZATION, bearer.header());
+        }
+    }
+
+    /// Whether a rejected token is likely to be replaced.
+    pub(crate) fn renews_token(&self) -> bool {
+        self.proof.as_ref().is_some_and(Bearer::was_renewed)
+    }
+
     /// Builds a request with the task hub's metadata.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
-        if let Some(bearer) = &self.proof {
-            metadata.insert("authorization", bearer.clone());
-        }
+        self.authorize(metadata.as_mut());
         if let Some(hub) = &self.hub {
             metadata.insert("taskhub", hub.clone());
         }
@@ -115,10 +125,12 @@ impl Link {
     }
 
     /// Builds the request that opens a worker stream. It asks for the entity batch format that has trace
-    /// contexts; servers other than Outlast ignore this.
+    /// contexts, and promises a response to each activity and batch even if the server ends the stream. Servers other
+    /// than Outlast ignore both.
     pub(crate) fn opening<T>(&self, message: T) -> Request<T> {
         let mut request = self.request(message);
         request.metadata_mut().insert("outlast-entity-request", AsciiMetadataValue::from_static("v1"));
+        request.metadata_mut().insert("outlast-keeps-work", AsciiMetadataValue::from_static("v1"));
         request.extensions_mut().insert(Opening);
         request
     }
@@ -142,6 +154,16 @@ impl Link {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_renewed_token_reaches_existing_links_and_an_invalid_one_does_not() {
+        let access = Access::token("first").unwrap();
+        let link = Link::new("localhost:1", None, None).unwrap().access(&access);
+        access.renew("second\n").unwrap();
+        assert!(access.renew("a\nb").is_err());
+        assert_eq!(link.request(()).metadata().get("authorization").unwrap(), "Bearer second");
+        assert!(!format!("{link:?}").contains("second"));
+    }
 
     #[test]
     fn remote_token_uses_tls_unless_the_address_has_an_http_scheme() {

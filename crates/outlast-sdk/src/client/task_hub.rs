@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::uri::{Authority, Scheme};
-use http::{HeaderValue, Method, Request, StatusCode, Uri, header};
+use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
-use super::access::{self, Access};
+use super::access::{self, Access, Bearer};
 use super::random_id;
 use crate::error::Error;
 
@@ -55,7 +55,7 @@ pub struct TaskHub {
     authority: Authority,
     /// `None` disables TLS.
     tls: Option<Arc<ClientConfig>>,
-    proof: Option<HeaderValue>,
+    proof: Option<Bearer>,
     name: String,
 }
 
@@ -106,7 +106,7 @@ impl TaskHub {
         if self.tls.is_some() && access.authorities.is_some() {
             self.tls = Some(tls(access.authorities.clone()));
         }
-        self.proof = HeaderValue::from_bytes(access.proof.as_bytes()).ok();
+        self.proof = Some(access.proof.clone());
         self
     }
 
@@ -184,7 +184,7 @@ impl TaskHub {
             .header(header::HOST, self.authority.as_str())
             .header(header::CONTENT_TYPE, "application/json");
         match &self.proof {
-            Some(bearer) => request.header(header::AUTHORIZATION, bearer),
+            Some(bearer) => request.header(header::AUTHORIZATION, bearer.header()),
             None => request,
         }
     }

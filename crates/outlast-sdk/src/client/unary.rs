@@ -62,6 +62,7 @@ impl Link {
             *request.version_mut() = Version::HTTP_2;
             *request.uri_mut() = self.transport.uri(PathAndQuery::from_static(path));
             request.headers_mut().clone_from(&self.headers);
+            self.authorize(request.headers_mut());
             if deadline != self.deadline {
                 request.headers_mut().insert(&TIMEOUT, timeout(deadline));
             }

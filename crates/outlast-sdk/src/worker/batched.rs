@@ -89,13 +89,12 @@ struct UnackedResponse {
     in_flight: InFlightGuard,
 }
 
-/// The kind of work item answered. Turns and batches can be redelivered safely, but an activity has side
-/// effects, so its result is always resent.
+/// The kind of work item answered. A turn can be redelivered safely. The others may have side effects, so their
+/// results are resent.
 enum ResponseKind {
     Turn,
     Activity(Box<pb::ActivityResponse>),
-    /// Holds the token, to distinguish it from a turn.
-    Batch(String),
+    Batch(Box<pb::EntityBatchResult>),
     /// The response was rejected and is handled elsewhere.
     Nothing,
 }
@@ -153,22 +152,20 @@ impl Outbox {
         inner.waker.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Closes the outbox and returns unacknowledged activity results. Wakes the connection, so that the
+    /// Closes the outbox and returns unacknowledged results. Wakes the connection, so that the
     /// server stops dispatching to this worker.
-    fn end(&self) -> Vec<(pb::ActivityResponse, InFlightGuard)> {
+    fn end(&self) -> Vec<Answered> {
         let mut inner = self.lock();
         inner.stage = Stage::Ended;
         inner.waker.take().into_iter().for_each(Waker::wake);
         let sent = std::mem::take(&mut inner.sent).into_iter().flat_map(|(_, kept)| kept);
         let sent = sent.filter_map(|kept| match kept.of {
-            ResponseKind::Activity(answer) => Some((*answer, kept.in_flight)),
-            ResponseKind::Turn | ResponseKind::Batch(_) | ResponseKind::Nothing => None,
+            ResponseKind::Activity(answer) => Some(Answered::Activity(*answer, kept.in_flight)),
+            ResponseKind::Batch(answer) => Some(Answered::Batch(*answer, kept.in_flight)),
+            ResponseKind::Turn | ResponseKind::Nothing => None,
         });
-        let waiting = std::mem::take(&mut inner.waiting).into_iter().filter_map(|(_, answer)| match answer {
-            Answered::Turn(..) | Answered::Batch(..) => None,
-            Answered::Activity(answer, in_flight) => Some((answer, in_flight)),
-        });
-        sent.chain(waiting).collect()
+        let waiting = std::mem::take(&mut inner.waiting).into_iter().map(|(_, answer)| answer);
+        sent.chain(waiting.filter(|answer| !matches!(answer, Answered::Turn(..)))).collect()
     }
 
     fn settled(&self, upto: u64) {
@@ -184,7 +181,7 @@ impl Outbox {
         let mut kept = inner.sent.iter_mut().flat_map(|(_, kept)| kept);
         let found = kept.find(|kept| match &kept.of {
             ResponseKind::Activity(answer) => answer.completion_token == token,
-            ResponseKind::Batch(known) => *known == token,
+            ResponseKind::Batch(answer) => answer.completion_token == token,
             ResponseKind::Turn | ResponseKind::Nothing => false,
         });
         let Some(found) = found else { return Refused::Turn { token, status } };
@@ -232,7 +229,7 @@ impl Inner {
                 }
                 Answered::Batch(answer, in_flight) => {
                     kept.push(UnackedResponse {
-                        of: ResponseKind::Batch(answer.completion_token.clone()),
+                        of: ResponseKind::Batch(Box::new(answer.clone())),
                         in_flight,
                     });
                     message.batches.push(answer);
@@ -308,8 +305,8 @@ impl Batched {
         Ok(Some((deliveries, refused)))
     }
 
-    /// Closes the stream and returns unacknowledged activity results.
-    pub(super) fn end(&self) -> Vec<(pb::ActivityResponse, InFlightGuard)> {
+    /// Closes the stream and returns unacknowledged results.
+    pub(super) fn end(&self) -> Vec<Answered> {
         self.outbox.end()
     }
 }
@@ -342,8 +339,14 @@ mod tests {
         }
         assert!(outbox.put(activity("c", &in_flight)).is_ok());
         outbox.settled(1);
-        let left: Vec<String> = outbox.end().into_iter().map(|(answer, _)| answer.completion_token).collect();
-        assert_eq!(left, ["b", "c"]);
+        let batch = pb::EntityBatchResult { completion_token: "e".into(), ..Default::default() };
+        assert!(outbox.put(Answered::Batch(batch, in_flight.clone())).is_ok());
+        let left = outbox.end().into_iter().map(|answer| match answer {
+            Answered::Turn(answer, _) => answer.completion_token,
+            Answered::Activity(answer, _) => answer.completion_token,
+            Answered::Batch(answer, _) => answer.completion_token,
+        });
+        assert_eq!(left.collect::<Vec<_>>(), ["b", "c", "e"]);
         assert!(outbox.put(activity("d", &in_flight)).is_err(), "it is no longer sent");
         assert_eq!(in_flight.strong_count(), 1);
     }

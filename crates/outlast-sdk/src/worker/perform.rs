@@ -108,9 +108,15 @@ fn answer_turn(
 
 /// Queues a response for the next flush, or sends it by a call if it is too large for the stream.
 ///
-/// Only for turns and batches, which are redelivered if the stream has ended.
+/// If the stream has ended, a turn is redelivered, and other responses use a call.
 pub(super) fn put(shared: &Arc<Shared>, outbox: &Outbox, answer: Answered) {
-    let Err(Unsent::TooLarge(answer)) = outbox.put(answer).map_err(|unsent| *unsent) else { return };
+    match outbox.put(answer).map_err(|unsent| *unsent) {
+        Ok(()) | Err(Unsent::Late(Answered::Turn(..))) => {}
+        Err(Unsent::TooLarge(answer) | Unsent::Late(answer)) => send_by_call(shared, answer),
+    }
+}
+
+pub(super) fn send_by_call(shared: &Arc<Shared>, answer: Answered) {
     let shared = Arc::clone(shared);
     tokio::spawn(async move {
         match answer {
@@ -192,12 +198,12 @@ pub(super) fn activity(
     tokio::spawn(async move {
         let permit = shared.activities.acquire().await;
         // The server redelivers it. Starting it anyway would grow the backlog with each lost stream.
-        match &way {
-            ResponseChannel::Calls(stream) if stream.has_changed().is_err() => {
-                return abandon_item(&shared, Kind::Activity, token);
-            }
-            ResponseChannel::Stream(outbox, _) if outbox.has_ended() => return,
-            ResponseChannel::Calls(_) | ResponseChannel::Stream(..) => {}
+        let has_ended = match &way {
+            ResponseChannel::Calls(stream) => stream.has_changed().is_err(),
+            ResponseChannel::Stream(outbox, _) => outbox.has_ended(),
+        };
+        if has_ended {
+            return abandon_item(&shared, Kind::Activity, token);
         }
         let task = (context.instance_id.clone(), context.task_id);
         let started = shared.registry.observer.activity_started(&context.name);
@@ -378,7 +384,8 @@ impl Answer {
         let mut backoff = Backoff::capped(ANSWER_DELAY_MAX);
         loop {
             let Err(status) = self.send(shared).await else { return Ok(()) };
-            if !may_pass(status.code()) || begun.elapsed() > RESPONSE_RETRY_TIMEOUT {
+            let awaits_token = status.code() == Code::Unauthenticated && shared.link.renews_token();
+            if !(may_pass(status.code()) || awaits_token) || begun.elapsed() > RESPONSE_RETRY_TIMEOUT {
                 return Err(status);
             }
             tokio::time::sleep(backoff.delay()).await;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::{Code, Status, Streaming};
 
 use super::backoff::Backoff;
-use super::batched::{Batched, Outbox, Refused};
+use super::batched::{Answered, Batched, Outbox, Refused};
 use super::decode::{self, Delivery, StreamCodec};
 use super::keeper::{StickyThread, Turn};
 use super::perform::{self, InFlightGuard, ResponseChannel};
@@ -147,9 +147,7 @@ impl Session<'_> {
             }
         };
         if let Items::Batched(batched) = &items {
-            for (answer, in_flight) in batched.end() {
-                self.resend_result(answer, in_flight);
-            }
+            batched.end().into_iter().for_each(|answer| perform::send_by_call(self.shared, answer));
         }
         ended
     }
@@ -195,7 +193,7 @@ impl Session<'_> {
         let shared = Arc::clone(self.shared);
         match refused {
             Refused::Activity { answer, in_flight, status } if perform::may_pass(status.code()) => {
-                self.resend_result(*answer, in_flight);
+                perform::send_by_call(&shared, Answered::Activity(*answer, in_flight));
             }
             Refused::Activity { answer, in_flight, status } => {
                 tokio::spawn(async move {
@@ -208,15 +206,6 @@ impl Session<'_> {
                 tokio::spawn(async move { perform::turn_refused(&shared, token, status).await });
             }
         }
-    }
-
-    /// Resends an activity result that the stream did not deliver.
-    fn resend_result(&self, answer: pb::ActivityResponse, in_flight: InFlightGuard) {
-        let shared = Arc::clone(self.shared);
-        tokio::spawn(async move {
-            perform::call_with_activity(&shared, answer).await;
-            drop(in_flight);
-        });
     }
 
     fn work_items_request(&self) -> pb::GetWorkItemsRequest {
