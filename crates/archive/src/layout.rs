@@ -4,6 +4,7 @@
 //! catalogs/<cluster>-<audit number>                 CatalogSnapshot
 //! lost-catalogs/<plan>-<audit number>               CatalogSnapshot that a recovery left behind
 //! recoveries/<cluster id>                           ClusterRecovery
+//! keys/<number>                                     earlier encryption keys, encrypted with the next
 //! links/*, link-requests/*                          see `link`
 //! histories/<hub>/*                                 see `history`
 //! archives/<archive>                                Descriptor
@@ -28,11 +29,12 @@ use crate::objects::{Claim, Descriptor, Head, Verification};
 use crate::{Error, Listed, Store, frame};
 
 /// The top-level folders of a backup location.
-pub const FOLDERS: [&str; 9] = [
+pub const FOLDERS: [&str; 10] = [
     "archives",
     "catalogs",
     "data",
     "histories",
+    "keys",
     "link-requests",
     "links",
     "lost-catalogs",

@@ -60,12 +60,15 @@ impl ObjectStores {
                     "a backup inside the data directory would be lost with it".to_owned(),
                 ));
             }
+            let connection = self.client(location.url())?;
+            connection.check_settings()?;
             // A location that is in use and looks new is not mounted.
             if self.hubs_backed_up_to(location.url()).await?.is_empty() {
-                self.client(location.url())?.initialize().await?;
+                connection.initialize().await?;
             }
             Box::pin(self.check_store(location.url())).await?;
             bucket.probe(platform.entropy.next_u64()).await?;
+            connection.current_key().await?;
             Ok(SetBackup {
                 hub: hub.to_owned(),
                 url: location.url().to_owned(),

@@ -39,15 +39,18 @@ impl ObjectStores {
         &self.node
     }
 
-    pub(super) fn client(&self, url: &str) -> Result<Arc<dyn store::Client>, OperationError> {
+    pub(super) fn client(&self, url: &str) -> Result<Arc<store::Connection>, OperationError> {
         self.clients.connect(&url.parse()?, &self.node.config().backup, &*self.node.platform().disk)
     }
 
     /// Connects to a backup location.
     pub fn bucket(&self, url: &str) -> Result<Bucket, OperationError> {
         self.node.faults.check_archive(None)?;
-        let store = self.client(url)?;
-        Ok(Bucket { store, edition: self.node.gateway().agreed().edition().max(BACKUP_SINCE) })
+        Ok(self.bucket_on(self.client(url)?.store()))
+    }
+
+    pub(super) fn bucket_on(&self, store: Arc<dyn archive::Store>) -> Bucket {
+        Bucket { store, edition: self.node.gateway().agreed().edition().max(BACKUP_SINCE) }
     }
 
     /// Deletes every object at a drill's scratch location.
@@ -75,22 +78,26 @@ impl ObjectStores {
     }
 
     /// Runs `work`, which may block on the disk, in one of the node's staging slots while the archive is pinned.
-    ///
-    /// The pin is best effort, so that read-only credentials suffice. Without it retention can make `work` fail.
     pub(super) async fn staging<T: Send + 'static>(
         &self,
         archive: &Archive,
         work: impl AsyncFnOnce() -> Result<T, OperationError> + Send + 'static,
     ) -> Result<T, OperationError> {
-        let pin = Pin { archive: archive.clone(), name: hex::encode(self.nonce()) };
-        drop(retention::pin(archive, &pin.name, self.node.now()).await);
+        let _pin = self.pin(archive).await;
         let _permit = self.stagings.acquire().await;
         off_runtime(work).await
+    }
+
+    /// Best effort, so that read-only credentials suffice. Without the pin, retention can make a reader fail.
+    pub(super) async fn pin(&self, archive: &Archive) -> Pin {
+        let pin = Pin { archive: archive.clone(), name: hex::encode(self.nonce()) };
+        drop(retention::pin(archive, &pin.name, self.node.now()).await);
+        pin
     }
 }
 
 /// Removes a retention pin on drop, so also when its reader is cancelled. One that is left behind expires.
-struct Pin {
+pub(super) struct Pin {
     archive: Archive,
     name: String,
 }

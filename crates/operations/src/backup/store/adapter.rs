@@ -11,6 +11,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
 use super::Client;
+use super::errors::{classify, is_absent};
 use super::limiter::RequestLimiter;
 
 /// Concurrent requests. Log segments are small, so a restore is bound by round trips.
@@ -80,7 +81,7 @@ impl Store for Adapter {
         let (store, path) = (Arc::clone(&self.store), self.path(path));
         let read = async move {
             match store.get(&path).await {
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                Err(error) if is_absent(&error) => Ok(None),
                 found => found?.bytes().await.map(Some),
             }
         };
@@ -90,7 +91,7 @@ impl Store for Adapter {
     async fn exists(&self, path: &str) -> Result<bool, Error> {
         let head = async {
             match self.store.head(&self.path(path)).await {
-                Err(object_store::Error::NotFound { .. }) => Ok(false),
+                Err(error) if is_absent(&error) => Ok(false),
                 found => found.map(|_| true),
             }
         };
@@ -157,48 +158,16 @@ impl Store for Adapter {
     }
 }
 
-/// Listings report every failure as `Generic`, so the text has to decide too.
-fn classify(error: &object_store::Error) -> Error {
-    use object_store::Error::{NotImplemented, PermissionDenied, Unauthenticated};
-    let text = redact(&error.to_string());
-    let is_denied =
-        ["401 Unauthorized", "403 Forbidden", "Permission denied"].iter().any(|it| text.contains(it));
-    if is_denied || matches!(error, PermissionDenied { .. } | Unauthenticated { .. }) {
-        Error::Denied(text)
-    } else if matches!(error, NotImplemented { .. }) || text.contains("501 Not Implemented") {
-        Error::NoCreateOnly
-    } else {
-        Error::Unavailable(text)
-    }
-}
-
-/// Drops URL queries, which can hold a SAS token, and all of an XML error but its code: the rest can echo the signed
-/// request with its session token.
-fn redact(text: &str) -> String {
-    let (head, body) = text.split_once('<').unwrap_or((text, ""));
-    let code = body.split_once("Code>").and_then(|(_, rest)| rest.split('<').next());
-    let words = head.split_whitespace().filter_map(|word| word.split('?').next());
-    words.chain(code).take(100).collect::<Vec<_>>().join(" ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn an_error_keeps_its_code_and_loses_its_tokens() {
-        let text = "PUT http://h/c/o?sig=hunter2 failed: 403 Forbidden: <?xml?><Error><Code>Expired</Code><T>hunter2</T>";
-        let error = object_store::Error::Generic { store: "S3", source: text.into() };
-        assert_eq!(
-            classify(&error),
-            Error::Denied("Generic S3 error: PUT http://h/c/o failed: 403 Forbidden: Expired".into())
-        );
-    }
-
-    #[test]
     fn a_name_cannot_leave_the_prefix() {
         let store = object_store::aws::AmazonS3Builder::new()
-            .with_http_connector(super::super::http::Transport::new(Duration::ZERO))
+            .with_http_connector(
+                super::super::http::Transport::new(&Default::default(), Duration::ZERO).unwrap(),
+            )
             .with_endpoint("http://127.0.0.1:1")
             .with_access_key_id("test")
             .with_secret_access_key("test")

@@ -12,17 +12,17 @@ use archive::{Error, Listed, Store as _};
 use super::Client as _;
 use super::directory::Directory;
 
-struct MountPoint(PathBuf);
+pub(super) struct MountPoint(pub(super) PathBuf);
 
 impl MountPoint {
-    fn new(name: &str, mode: u32) -> Self {
+    pub(super) fn new(name: &str, mode: u32) -> Self {
         let mount = Self(std::env::temp_dir().join(format!("outlast-store-{}-{name}", std::process::id())));
         fs::create_dir(&mount.0).unwrap();
         mount.set_mode("", mode);
         mount
     }
 
-    fn store(&self) -> Directory {
+    pub(super) fn store(&self) -> Directory {
         Directory::new(&self.0, Duration::from_secs(60))
     }
 

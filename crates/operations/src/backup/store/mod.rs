@@ -1,50 +1,89 @@
-//! Builds and caches object store clients from a URL, the environment and `backup.credentials_file`.
+//! Builds and caches object store clients from a URL, the environment, and the node's credentials and key files.
 
 mod adapter;
+mod backend;
+mod connector;
 mod directory;
 #[cfg(test)]
 mod directory_tests;
+mod encryption;
+#[cfg(test)]
+mod encryption_tests;
+mod errors;
+mod files;
 mod http;
+mod keys;
 mod limiter;
 mod location;
+mod options;
+#[cfg(test)]
+mod options_tests;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use object_store::RetryConfig;
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
-use platform::{Disk, Mode};
+use archive::{Error, Store};
+use platform::Disk;
+use platform::real::RealClock;
 use procedures::OperationError;
 use procedures::uploader::MOUNT_ADVICE;
 use runtime::config;
+use runtime::observe::codes;
 
-use self::adapter::Adapter;
-use self::directory::Directory;
-use self::http::Transport;
+use self::encryption::Encrypted;
+use self::keys::Key;
 use self::location::Backend;
 pub use self::location::Location;
+use self::options::Options;
 
-const CREDENTIALS_BYTES_MAX: usize = 64 << 10;
-const CLIENTS_MAX: usize = 64;
-const PREFIXES: [&str; 3] = ["aws_", "azure_", "google_"];
+const CONNECTIONS_MAX: usize = 64;
 
 /// A store, with the operations on its whole location.
 #[async_trait::async_trait]
-pub(super) trait Client: archive::Store {
+trait Client: Store {
     /// Prepares a location for its first backup. Existing objects stay.
-    async fn initialize(&self) -> Result<(), archive::Error>;
+    async fn initialize(&self) -> Result<(), Error>;
     /// Deletes every object.
-    async fn delete_all(&self) -> Result<(), archive::Error>;
+    async fn delete_all(&self) -> Result<(), Error>;
 }
 
-type Options = BTreeMap<String, String>;
+/// The client of one location, and the settings from which it was built. It keeps its sockets and access tokens.
+pub(super) struct Connection {
+    client: Arc<dyn Client>,
+    encrypted: Arc<Encrypted>,
+    options: Options,
+    keys: Result<Vec<Key>, Error>,
+}
 
-/// Clients by URL and credentials. A client keeps its connections and access tokens.
+impl Connection {
+    /// The location's objects, in plaintext.
+    pub(super) fn store(&self) -> Arc<dyn Store> {
+        self.encrypted.clone()
+    }
+
+    /// Refuses settings with which no backup should start. A running backup only logs an option without effect.
+    pub(super) fn check_settings(&self) -> Result<(), OperationError> {
+        self.keys.as_ref().map_err(Error::clone)?;
+        self.options.ineffective().map_or(Ok(()), |why| Err(OperationError::Location(why)))
+    }
+
+    /// The id of the location's encryption key, if it has one. Fails unless this node holds it.
+    pub(super) async fn current_key(&self) -> Result<Option<String>, Error> {
+        self.encrypted.current_key().await
+    }
+
+    pub(super) async fn initialize(&self) -> Result<(), Error> {
+        self.client.initialize().await
+    }
+
+    pub(super) async fn delete_all(&self) -> Result<(), Error> {
+        self.client.delete_all().await
+    }
+}
+
+/// Connections by URL.
 #[derive(Default)]
-pub(super) struct Stores(Mutex<BTreeMap<(String, Options), Arc<dyn Client>>>);
+pub(super) struct Stores(Mutex<BTreeMap<String, Arc<Connection>>>);
 
 impl std::fmt::Debug for Stores {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -53,110 +92,44 @@ impl std::fmt::Debug for Stores {
 }
 
 impl Stores {
-    /// Reads the credentials file on every call, so that keys can be rotated without a restart.
+    /// Reads the files on every call, so that credentials, CAs and keys can be rotated without a restart.
     pub(super) fn connect(
         &self,
         location: &Location,
         config: &config::Backup,
         disk: &dyn Disk,
-    ) -> Result<Arc<dyn Client>, OperationError> {
-        let read = |path: &Path| {
-            read_options(disk, path).map_err(|why| {
-                OperationError::Location(format!(
-                    "cannot use backup.credentials_file {}: {why}",
-                    path.display()
-                ))
-            })
+    ) -> Result<Arc<Connection>, OperationError> {
+        let url = location.url();
+        let invalid = |why: String| {
+            OperationError::Location(format!("the node's settings for {url} are invalid: {why}"))
         };
-        let options = config.credentials_file.as_deref().map(read).transpose()?.unwrap_or_default();
-        let key = (location.url().to_owned(), options);
-        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(client) = clients.get(&key) {
-            return Ok(client.clone());
+        let load =
+            |prefix| Options::load(prefix, &options::environment(), config.credentials_file.as_deref(), disk);
+        let [aws, azure, google] = files::PREFIXES;
+        let options = match location.backend {
+            Backend::Directory(_) => Ok(Options::default()),
+            Backend::S3(_) => load(aws),
+            Backend::Azure(_) => load(azure),
+            Backend::Google(_) => load(google),
+        };
+        let (options, keys) =
+            (options.map_err(invalid)?, keys::load(config.encryption_key_file.as_deref(), disk));
+        let mut connections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = connections.get(url).filter(|it| it.options == options && it.keys == keys) {
+            return Ok(Arc::clone(known));
         }
-        let client = build(location, &key.1, config).map_err(|why| {
-            OperationError::Location(format!("the node's settings for {} are invalid: {why}", key.0))
-        })?;
-        if clients.len() >= CLIENTS_MAX {
-            clients.clear();
+        let client: Arc<dyn Client> =
+            backend::build(location, &options, config.request_timeout).map_err(invalid)?.into();
+        let unknown = options.unknown.iter().map(|name| format!("{name} is not supported"));
+        for why in unknown.chain(options.ineffective()) {
+            tracing::warn!(code = codes::BACKUP_URL_INVALID.id, url, why, "a store option has no effect");
         }
-        Ok(clients.entry(key).or_insert(client).clone())
-    }
-}
-
-fn build(
-    location: &Location,
-    options: &Options,
-    config: &config::Backup,
-) -> object_store::Result<Arc<dyn Client>> {
-    // The three builders have the same methods and no common trait.
-    macro_rules! configure {
-        ($builder:expr, $prefix:expr) => {{
-            let retry = RetryConfig {
-                max_retries: 3,
-                retry_timeout: config.request_timeout,
-                ..RetryConfig::default()
-            };
-            let mut builder =
-                $builder.with_retry(retry).with_http_connector(Transport::new(config.request_timeout));
-            for (key, value) in options.iter().filter(|(key, _)| key.starts_with($prefix)) {
-                builder = builder.with_config(key.parse()?, value);
-            }
-            builder
-        }};
-    }
-    let [aws, azure, google] = PREFIXES;
-    let store: Box<dyn adapter::Remote> = match &location.backend {
-        Backend::Directory(path) => return Ok(Arc::new(Directory::new(path, config.request_timeout))),
-        Backend::S3(name) => {
-            Box::new(configure!(AmazonS3Builder::from_env(), aws).with_bucket_name(name).build()?)
+        let encrypted = Arc::new(Encrypted::new(client.clone(), keys.clone(), Arc::new(RealClock::new())));
+        let connection = Arc::new(Connection { client, encrypted, options, keys });
+        if connections.len() >= CONNECTIONS_MAX {
+            connections.clear();
         }
-        Backend::Azure(name) => {
-            Box::new(configure!(MicrosoftAzureBuilder::from_env(), azure).with_container_name(name).build()?)
-        }
-        Backend::Google(name) => Box::new(
-            configure!(GoogleCloudStorageBuilder::from_env(), google).with_bucket_name(name).build()?,
-        ),
-    };
-    Ok(Arc::new(Adapter::new(store, location.prefix.clone(), config.request_timeout)))
-}
-
-fn read_options(disk: &dyn Disk, path: &Path) -> std::io::Result<Options> {
-    let file = disk.open(path, Mode::Read)?;
-    let length = usize::try_from(file.len()?).ok().filter(|length| *length <= CREDENTIALS_BYTES_MAX);
-    let mut bytes = vec![0; length.ok_or_else(|| std::io::Error::other("it is larger than 64 KiB"))?];
-    file.read_at(&mut bytes, 0)?;
-    parse_options(&String::from_utf8_lossy(&bytes)).map_err(std::io::Error::other)
-}
-
-/// Parses `NAME=value` lines, as in a systemd environment file. Errors never repeat a line.
-fn parse_options(text: &str) -> Result<Options, String> {
-    let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
-    let option = |(number, line): (u32, &str)| {
-        let pair = line.trim_start_matches("export ").split_once('=');
-        pair.map(|(name, value)| {
-            (name.trim().to_ascii_lowercase(), value.trim().trim_matches(['"', '\'']).to_owned())
-        })
-        .filter(|(name, _)| PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
-        .ok_or_else(|| {
-            format!("line {number} is not NAME=value with a name that starts with AWS_, AZURE_ or GOOGLE_")
-        })
-    };
-    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(option).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_credentials_file_is_read_as_people_write_it() {
-        let options =
-            parse_options("\u{feff}# keys\r\nexport AWS_REGION = \"eu\"\r\n\r\nazure_storage_key=a+b==\r\n")
-                .unwrap();
-        let expected = [("aws_region", "eu"), ("azure_storage_key", "a+b==")];
-        assert_eq!(options, expected.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
-        let error = parse_options("AWS_REGION=eu\nhunter2").unwrap_err();
-        assert!(error.starts_with("line 2") && !error.contains("hunter2"), "{error}");
+        connections.insert(url.to_owned(), Arc::clone(&connection));
+        Ok(connection)
     }
 }
