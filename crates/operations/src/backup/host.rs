@@ -12,17 +12,20 @@ use node::Node;
 use partition::messages::Unavailable;
 use procedures::{Host, OperationError, Work};
 
+use super::restore::{Pause, PausingStore};
 use super::{ObjectStores, off_runtime};
 
 /// The production [`Host`]. `restore::replaced` and `recovery::host` implement its two extensions.
 pub(crate) struct JobHost {
     pub(crate) node: Arc<Node>,
     pub(crate) stores: Arc<ObjectStores>,
+    /// Set for a restore, which waits for its store instead of failing.
+    pub(super) pause: Option<Arc<Pause>>,
 }
 
 impl JobHost {
     pub(crate) fn new(stores: &Arc<ObjectStores>) -> Self {
-        Self { node: Arc::clone(stores.node()), stores: Arc::clone(stores) }
+        Self { node: Arc::clone(stores.node()), stores: Arc::clone(stores), pause: None }
     }
 }
 
@@ -40,7 +43,10 @@ impl Host for JobHost {
     }
 
     fn bucket(&self, url: &str) -> Result<Bucket, OperationError> {
-        self.stores.bucket(url)
+        match &self.pause {
+            Some(pause) => Ok(self.stores.bucket_on(Arc::new(PausingStore::new(&self.stores, url, pause)))),
+            None => self.stores.bucket(url),
+        }
     }
 
     fn staged_path(&self, (hub, partition): Group, lineage: Lineage) -> PathBuf {
@@ -60,6 +66,11 @@ impl Host for JobHost {
             work.run().await
         };
         match source {
+            // Restores take turns instead of staging slots, which a paused one would keep.
+            Some(archive) if self.pause.is_some() => {
+                let _pin = self.stores.pin(&archive).await;
+                off_runtime(work).await
+            }
             Some(archive) => self.stores.staging(&archive, work).await,
             None => off_runtime(work).await,
         }

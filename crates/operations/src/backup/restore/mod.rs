@@ -1,12 +1,14 @@
 //! Restores hubs and clusters: `plan` chooses a cut and a founder, the catalog stores the job, and `runner` executes it.
 
 mod cluster;
+mod pause;
 mod plan;
 mod replaced;
 mod review;
 mod runner;
 
 pub use cluster::{ClusterPlan, ClusterRequest};
+pub(crate) use pause::{Pause, PausingStore};
 pub use plan::{RestorePlan, Target};
 pub use review::{HubsRequest, Prepared};
 pub(super) use runner::spawn;
