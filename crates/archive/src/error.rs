@@ -52,6 +52,11 @@ impl Error {
         Self::Corrupt { path: path.to_owned(), why: why.to_string() }
     }
 
+    /// The path of the object that is missing or corrupt.
+    pub fn object(&self) -> Option<&str> {
+        if let Self::Missing(path) | Self::Corrupt { path, .. } = self { Some(path) } else { None }
+    }
+
     /// Whether the archive itself is damaged, so that only a new snapshot makes the hub restorable again.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Missing(_) | Self::Corrupt { .. } | Self::Inconsistent(_))

@@ -10,6 +10,7 @@
 //! archives/<archive>                                Descriptor
 //! data/<archive>/verified, superseded               Verification, Claim
 //! data/<archive>/floors/*, pins/*, forks/*          a time each
+//! data/<archive>/damage/*                           see `damage`
 //! data/<archive>/<lineage>/<partition>/head         Head
 //!                          .../log/<index>          Segment
 //!                          .../snapshots/<index>    Manifest
@@ -207,8 +208,14 @@ impl Archive {
         let (folder, mut times) = (self.path(folder), Vec::new());
         for object in self.bucket.list(&folder).await? {
             let path = format!("{folder}/{}", object.name);
-            let time = self.bucket.find::<Moment>(&path).await?;
-            times.extend(time.map(|time| (time.into(), path)));
+            let named = object.name.rsplit_once('-').and_then(|(seconds, nanos)| {
+                Some(Timestamp::new(seconds.parse().ok()?, nanos.parse().ok()?))
+            });
+            let time = match named {
+                None => self.bucket.find::<Moment>(&path).await?.map(Timestamp::from),
+                named => named,
+            };
+            times.extend(time.map(|time| (time, path)));
         }
         times.sort();
         Ok(times)

@@ -8,11 +8,15 @@
 #![deny(missing_docs)]
 
 mod catalogs;
+pub mod chain;
+pub mod damage;
+mod download;
 mod error;
 pub mod frame;
 pub mod history;
 mod layout;
 pub mod link;
+mod listing;
 pub mod mutants;
 pub mod objects;
 mod partition_log;

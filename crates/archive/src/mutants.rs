@@ -6,6 +6,7 @@ pub const ALL: &[&str] = &[
     "existing-segment-taken-for-ours",
     "snapshot-before-gap-used",
     "pins-ignored",
+    "holes-ignored",
     "cut-by-time-alone",
     "adoption-not-stored",
     "founding-term-not-raised",

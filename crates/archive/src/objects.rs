@@ -109,6 +109,35 @@ pub struct Segment {
     /// In the first segment after a gap: the head that the new run is about to replace.
     #[prost(message, optional, tag = "5")]
     pub previous_head: Option<Head>,
+    /// Absent in segments of release 0.1.0.
+    #[prost(message, optional, tag = "6")]
+    pub tally: Option<Tally>,
+}
+
+/// Sums up the contiguous segments before one, so that a listing shows whether they are all there.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Tally {
+    /// First index of the first segment that is counted.
+    #[prost(uint64, tag = "1")]
+    pub origin: u64,
+    /// Number of segments.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// Their size as written.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+}
+
+impl Tally {
+    pub(crate) fn plus(self, count: u64, bytes: u64) -> Self {
+        Self { count: self.count.saturating_add(count), bytes: self.bytes.saturating_add(bytes), ..self }
+    }
+
+    /// Whether `count` listed segments of `bytes` in all account for the difference to `later`.
+    pub(crate) fn leads_to(self, later: Self, count: u64, bytes: u64) -> bool {
+        let listed = self.plus(count, bytes);
+        (listed.origin, listed.count) == (later.origin, later.count) && listed.bytes >= later.bytes
+    }
 }
 
 /// Completes a snapshot. It is written after its pages and named by the snapshot's log index.

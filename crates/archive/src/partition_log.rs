@@ -1,16 +1,22 @@
-//! Lookups by index and by time in one partition's archived log. Segments are fetched on demand.
+//! Lookups by index and by time in one partition's archived log. Segments are listed and read on demand.
+//!
+//! A segment that cannot be read counts as absent. [`chain`](crate::chain) decides what that breaks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use engine::partition::maintenance::EntryHeader;
 use engine::time::Timestamp;
+use futures_util::future::try_join3;
 use prost::Message;
 
+use crate::damage::{Markers, Suspects};
+use crate::download::Download;
+use crate::listing::{END, Listing};
 use crate::objects::{Head, Segment};
-use crate::writer::advance;
-use crate::{Archive, Error, mutants};
+use crate::stage::Meter;
+use crate::writer::{Extent, advance};
+use crate::{Archive, Error};
 
 /// What a cut needs to know about one archived entry.
 #[derive(Debug, Clone)]
@@ -54,12 +60,20 @@ impl Outline {
 
 #[derive(Debug)]
 pub(crate) struct PartitionLog {
-    archive: Archive,
-    partition: u32,
-    /// First index of each segment, ascending.
-    pub(crate) segments: Vec<u64>,
+    pub(crate) archive: Archive,
+    pub(crate) partition: u32,
+    pub(crate) listing: Listing,
     /// Index of each snapshot, ascending.
     pub(crate) snapshots: Vec<u64>,
+    pub(crate) suspects: Suspects,
+    /// The segments that were read, by first index.
+    pub(crate) extents: BTreeMap<u64, Extent>,
+    /// The segments that could not be read, by first index.
+    pub(crate) damaged: BTreeMap<u64, Error>,
+    /// The snapshots that were checked, and their damage.
+    pub(crate) checked: BTreeMap<u64, Option<Error>>,
+    /// Whether a search for holes has passed over segments without a tally.
+    pub(crate) has_skipped: bool,
     head: Option<Head>,
     /// The last heads of earlier runs, from the segments that were fetched.
     previous_heads: Vec<Head>,
@@ -67,30 +81,82 @@ pub(crate) struct PartitionLog {
 }
 
 impl PartitionLog {
+    /// Lists the snapshots and the end of the log.
     pub(crate) async fn load(archive: &Archive, partition: u32) -> Result<Self, Error> {
-        let (bucket, path) = (&archive.bucket, |name| archive.partition_path(partition, name));
         // The head is read first, so that the listing contains every segment that it names.
-        let head = archive.head(partition).await?;
-        let segments = bucket.list_indexes(&path("log")).await?.into_keys().collect();
-        let snapshots = bucket.list_indexes(&path("snapshots")).await?.into_keys().collect();
+        let folder = archive.partition_path(partition, "snapshots");
+        let (head, snapshots, markers) =
+            try_join3(archive.head(partition), archive.bucket.list_indexes(&folder), Markers::load(archive))
+                .await?;
+        let snapshots: Vec<u64> = snapshots.into_keys().collect();
+        let near_end = head.map(|it| it.index).max(snapshots.last().copied()).unwrap_or(0);
+        let mut listing = Listing::new(archive, partition);
+        listing.at_or_before(near_end).await?;
+        listing.range(near_end, END).await?;
         Ok(Self {
             archive: archive.clone(),
             partition,
-            segments,
+            listing,
             snapshots,
+            suspects: markers.suspects(archive, partition),
+            extents: BTreeMap::new(),
+            damaged: BTreeMap::new(),
+            checked: BTreeMap::new(),
+            has_skipped: false,
             head,
             previous_heads: Vec::new(),
             outlines: BTreeMap::new(),
         })
     }
 
-    async fn outline(&mut self, first: u64) -> Result<Arc<Outline>, Error> {
-        if let Some(outline) = self.outlines.get(&first) {
-            return Ok(Arc::clone(outline));
+    pub(crate) fn is_unread(&self, first: u64) -> bool {
+        !self.extents.contains_key(&first) && !self.damaged.contains_key(&first)
+    }
+
+    /// The error for a hole that starts at `first`.
+    pub(crate) fn lost(&self, first: u64) -> Error {
+        let missing = || Error::Missing(self.archive.segment_path(self.partition, first));
+        self.damaged.get(&first).cloned().unwrap_or_else(missing)
+    }
+
+    /// Reads segments, given by first index and size, and keeps only their extents.
+    pub(crate) async fn read_segments(
+        &mut self,
+        segments: &[(u64, u64)],
+        meter: &Meter,
+    ) -> Result<(), Error> {
+        let mut download = Download::segments(&self.archive, self.partition, segments);
+        for &(first, bytes) in segments {
+            if let Some(read) = download.next().await {
+                self.record(first, read)?;
+                meter.advance(bytes);
+            }
         }
+        Ok(())
+    }
+
+    /// Remembers the outcome of a read. `None` if the segment is damaged.
+    fn record(&mut self, first: u64, read: Result<(Segment, u64), Error>) -> Result<Option<Outline>, Error> {
+        match read.and_then(|(segment, bytes)| {
+            Ok((Extent::of(first, &segment, bytes), self.parse(first, segment)?))
+        }) {
+            Ok((extent, outline)) => {
+                self.listing.set(first, Some(extent.bytes));
+                self.extents.insert(first, extent);
+                Ok(Some(outline))
+            }
+            Err(error) if error.is_damage() => {
+                self.listing.set(first, None);
+                self.damaged.insert(first, error);
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn parse(&mut self, first: u64, segment: Segment) -> Result<Outline, Error> {
         let path = self.archive.segment_path(self.partition, first);
-        let (Segment { run, at, depends, entries, previous_head }, _) =
-            self.archive.bucket.read(&path).await?;
+        let Segment { run, at, depends, entries, previous_head, tally: _ } = segment;
         if entries.is_empty()
             || !(1..=first).contains(&run)
             || depends.len() != self.archive.partitions as usize
@@ -107,14 +173,70 @@ impl PartitionLog {
             let dependency = header.dependency().filter(|(peer, _)| peer.0 < self.archive.partitions);
             outline.entries.push((at, dependency.map(|(peer, index)| (peer.0 as usize, index))));
         }
-        Ok(Arc::clone(self.outlines.entry(first).or_insert(Arc::new(outline))))
+        Ok(outline)
+    }
+
+    async fn outline(&mut self, first: u64) -> Result<Option<Arc<Outline>>, Error> {
+        if !self.outlines.contains_key(&first) {
+            let read = self.archive.bucket.read(&self.archive.segment_path(self.partition, first)).await;
+            let outline = self.record(first, read)?;
+            self.outlines.extend(outline.map(|it| (first, Arc::new(it))));
+        }
+        Ok(self.outlines.get(&first).cloned())
+    }
+
+    /// The last readable segment that starts at or before `index`.
+    async fn last_segment(&mut self, index: u64) -> Result<Option<Arc<Outline>>, Error> {
+        while let Some(first) = self.listing.at_or_before(index).await? {
+            if let Some(outline) = self.outline(first).await? {
+                return Ok(Some(outline));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first readable segment that starts in `from..=to`.
+    async fn first_segment(&mut self, from: u64, to: u64) -> Result<Option<Arc<Outline>>, Error> {
+        while let Some(first) = self.listing.first_in(from, to).await? {
+            if let Some(outline) = self.outline(first).await? {
+                return Ok(Some(outline));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The last segment in `low..=high` that starts at an accepted position. Those must come before all others.
+    async fn search(
+        &mut self,
+        (mut low, mut high): (u64, u64),
+        accept: &(dyn Fn(&Position) -> bool + Sync),
+    ) -> Result<Option<Arc<Outline>>, Error> {
+        // It is usually one of the last two.
+        for _ in 0..2 {
+            match self.last_segment(high).await?.filter(|it| it.before.index + 1 >= low) {
+                Some(last) if !accept(&last.before) => high = last.before.index,
+                found => return Ok(found),
+            }
+        }
+        let mut found = None;
+        while low <= high {
+            let middle = low.midpoint(high);
+            match self.first_segment(middle, high).await? {
+                Some(next) if accept(&next.before) => (low, found) = (next.before.index + 2, Some(next)),
+                Some(_) | None => high = middle - 1,
+            }
+        }
+        Ok(found)
     }
 
     /// The newest archived entry at or before `index`.
     pub(crate) async fn at_or_before(&mut self, index: u64) -> Result<Option<Position>, Error> {
-        let count = self.segments.partition_point(|first| *first <= index);
-        let Some(&first) = self.segments[..count].last() else { return Ok(None) };
-        Ok(Some(self.outline(first).await?.walk(|next, _, _| next <= index)))
+        Ok(self.last_segment(index).await?.map(|it| it.walk(|next, _, _| next <= index)))
+    }
+
+    /// The position just before the first segment that starts after `index`.
+    pub(crate) async fn before_next(&mut self, index: u64) -> Result<Option<Position>, Error> {
+        Ok(self.first_segment(index + 1, END).await?.map(|it| it.before.clone()))
     }
 
     /// The time through which the archive is complete if its run ends at `end`.
@@ -125,56 +247,29 @@ impl PartitionLog {
             .fold(end.at, |at, head| at.max(head.through.into()))
     }
 
-    /// The last time that [`Self::at_time`] resolves to the run that ends at `end`.
-    async fn last_time(&mut self, end: &Position) -> Result<Timestamp, Error> {
-        let Some(&next) = self.segments.iter().find(|first| **first > end.index) else {
-            return Ok(self.through(end));
-        };
-        match self.outline(next).await {
-            // The next run may start at the same time, or earlier if its leader's clock is behind.
-            Ok(next) => Ok(self.through(end).min(next.before.at.minus(Duration::from_nanos(1)))),
-            Err(error) if error.is_damage() => Ok(self.through(end)),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Fails if the head shows that segments after `end` once existed.
+    /// Fails if segments after `end` once existed.
     pub(crate) fn check_end(&self, end: u64) -> Result<(), Error> {
-        match self.head {
-            Some(head) if head.index > end => {
-                Err(Error::Missing(self.archive.segment_path(self.partition, end + 1)))
-            }
-            Some(_) | None => Ok(()),
+        let is_damaged = self.damaged.range(end + 1..).next().is_some();
+        if is_damaged || self.head.is_some_and(|head| head.index > end) {
+            Err(self.lost(end + 1))
+        } else {
+            Ok(())
         }
     }
 
     /// The last entry at or before `time`; `None` if the archive does not cover that time.
     pub(crate) async fn at_time(&mut self, time: Timestamp) -> Result<Option<Position>, Error> {
-        // A damaged segment matters only if the time falls into it, so the search steps over it.
-        let (mut candidates, mut damaged, mut found) = (self.segments.clone(), BTreeMap::new(), None);
-        while let Some(&first) = candidates.get(candidates.len() / 2) {
-            let middle = candidates.len() / 2;
-            match self.outline(first).await {
-                Ok(outline) if outline.before.at <= time => {
-                    found = Some(outline);
-                    candidates.drain(..=middle);
-                }
-                Ok(_) => candidates.truncate(middle),
-                Err(error) if error.is_damage() => drop(damaged.insert(candidates.remove(middle), error)),
-                Err(error) => return Err(error),
-            }
-        }
-        let Some(outline) = found else { return damaged.into_values().next().map_or(Ok(None), Err) };
+        let Some(outline) = self.search((1, END), &|it| it.at <= time).await? else { return Ok(None) };
         let position = outline.walk(|_, at, _| at <= time);
-        if position.index < outline.last() || time <= self.through(&position) {
+        if position.index < outline.last() {
             return Ok(Some(position));
         }
-        let Some(&next) = self.segments.iter().find(|first| **first > position.index) else {
-            return self.check_end(position.index).map(|()| None);
-        };
-        match self.outline(next).await?.before.run == position.run {
-            true => Err(Error::Missing(self.archive.segment_path(self.partition, position.index + 1))),
-            false => Ok(None),
+        // The first segment of the next run holds this run's last head.
+        match self.before_next(position.index).await? {
+            _ if time <= self.through(&position) => Ok(Some(position)),
+            Some(next) if next.run == position.run => Err(self.lost(position.index + 1)),
+            Some(_) => Ok(None),
+            None => self.check_end(position.index).map(|()| None),
         }
     }
 
@@ -184,45 +279,12 @@ impl PartitionLog {
         from: &Position,
         bounds: &[u64],
     ) -> Result<Option<Position>, Error> {
-        let mut candidates = self.segments.clone();
-        candidates.retain(|first| (from.run..=from.index).contains(first));
-        while let Some(first) = candidates.pop() {
-            let outline = self.outline(first).await?;
-            if is_within(&outline.before.depends, bounds) {
-                return Ok(Some(outline.walk(|index, _, dependency| {
-                    index <= from.index && dependency.is_none_or(|(peer, needed)| needed <= bounds[peer])
-                })));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The newest snapshot from which the log leads to `position`.
-    pub(crate) fn snapshot_for(&self, position: &Position) -> Option<u64> {
-        let run = if mutants::active("snapshot-before-gap-used") { 0 } else { position.run };
-        self.snapshots.iter().copied().rfind(|index| (run..=position.index).contains(index))
-    }
-
-    /// For each run that has a snapshot, oldest first: its first snapshot and the time through which it is complete.
-    pub(crate) async fn spans(&mut self) -> Result<Vec<(Position, Timestamp)>, Error> {
-        let (mut spans, mut before) = (Vec::new(), u64::MAX);
-        while let Some(end) = self.at_or_before(before).await? {
-            for snapshot in self.snapshots.clone().into_iter().filter(|it| (end.run..=end.index).contains(it))
-            {
-                // Retention may have deleted the start since the listing.
-                match self.at_or_before(snapshot).await {
-                    Ok(Some(start)) if start.index == snapshot => {
-                        spans.push((start, self.last_time(&end).await?));
-                        break;
-                    }
-                    Err(error) if !error.is_damage() => return Err(error),
-                    Ok(_) | Err(_) => {}
-                }
-            }
-            before = end.run - 1;
-        }
-        spans.reverse();
-        Ok(spans)
+        let found = self.search((from.run, from.index), &|it| is_within(&it.depends, bounds)).await?;
+        Ok(found.map(|outline| {
+            outline.walk(|index, _, dependency| {
+                index <= from.index && dependency.is_none_or(|(peer, needed)| needed <= bounds[peer])
+            })
+        }))
     }
 }
 

@@ -9,6 +9,7 @@ use engine::partition::command::Moment;
 use engine::time::Timestamp;
 
 use crate::layout::parse_index;
+use crate::listing::Listing;
 use crate::{Archive, Error, Timeline, mutants};
 
 /// The pin of a reader that crashed expires after this.
@@ -33,20 +34,23 @@ pub async fn prune(archive: &Archive, keep: Duration, now: Timestamp) -> Result<
         return Ok(0);
     };
     let cut = timeline.cut(Some(horizon.min(range.to))).await?;
-    let mut obsolete = Vec::new();
-    for ((partition, log), point) in (0..).zip(&timeline.logs).zip(&cut.points) {
-        // Manifests go first and segments oldest first, so that an interrupted run leaves no snapshot without its data.
-        let manifests = log.snapshots.iter().filter(|index| **index < point.snapshot);
-        obsolete.extend(manifests.map(|index| archive.manifest_path(partition, *index)));
-        let segments = log.segments.windows(2).filter(|pair| pair[1] <= point.snapshot);
-        obsolete.extend(segments.map(|pair| archive.segment_path(partition, pair[0])));
+    let (mut manifests, mut obsolete, mut logs) = (Vec::new(), Vec::new(), Vec::new());
+    for (mut log, point) in timeline.logs.into_iter().zip(&cut.points) {
+        let (partition, older) = (log.partition, log.snapshots.partition_point(|it| *it < point.snapshot));
+        manifests.extend(log.snapshots[..older].iter().map(|index| archive.manifest_path(partition, *index)));
+        let last = log.listing.at_or_before(point.snapshot).await?.map_or(0, |kept| kept - 1);
+        // The log's own listing hides corrupt segments.
+        let mut listing = Listing::new(archive, partition);
+        if listing.first_in(0, last).await?.is_some() {
+            logs.push((partition, listing, last));
+        }
         for page in archive.bucket.list(&archive.partition_path(partition, "pages")).await? {
             if page.name.split('-').next().and_then(parse_index).is_some_and(|index| index < point.snapshot) {
                 obsolete.push(archive.page_path(partition, &page.name));
             }
         }
     }
-    if obsolete.is_empty() {
+    if manifests.is_empty() && obsolete.is_empty() && logs.is_empty() {
         return Ok(0);
     }
     archive.add_time("floors", cut.at).await?;
@@ -57,8 +61,15 @@ pub async fn prune(archive: &Archive, keep: Duration, now: Timestamp) -> Result<
     let floors = archive.times("floors").await?;
     obsolete
         .extend(floors.into_iter().filter(|(floor, _)| *floor < cut.at).chain(pins).map(|(_, path)| path));
-    for path in &obsolete {
-        archive.bucket.store.delete(path).await?;
+    // Manifests go first, so that an interrupted run leaves no snapshot without its data.
+    let (store, mut deleted) = (&archive.bucket.store, manifests.len() + obsolete.len());
+    store.delete_many(&manifests).await?;
+    store.delete_many(&obsolete).await?;
+    for (partition, mut listing, last) in logs {
+        let segments = listing.range(0, last).await?;
+        let paths: Vec<String> = segments.iter().map(|it| archive.segment_path(partition, it.0)).collect();
+        store.delete_many(&paths).await?;
+        deleted += paths.len();
     }
-    Ok(obsolete.len())
+    Ok(deleted)
 }

@@ -4,18 +4,27 @@
 //! messages therefore names its author's committed index. A cut starts at each partition's last entry at or before the
 //! requested time, and moves back until no entry in it depends on one outside it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::catalog::backup::CutPoint;
 use engine::time::Timestamp;
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join3};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use crate::chain::Span;
+use crate::listing::END;
 use crate::partition_log::{PartitionLog, Position, is_within};
+use crate::stage::Meter;
 use crate::{Archive, Error, mutants, show_time};
 
-/// Partitions whose objects are listed concurrently.
-const CONCURRENT_LISTINGS: usize = 16;
+const CONCURRENT_PARTITIONS: usize = 16;
+
+/// Runs one future for each partition, several at a time.
+pub(crate) fn for_partitions<'a, T: Send + 'a>(
+    work: impl Iterator<Item = impl Future<Output = Result<T, Error>> + Send + 'a>,
+) -> BoxFuture<'a, Result<Vec<T>, Error>> {
+    Box::pin(stream::iter(Vec::from_iter(work)).buffered(CONCURRENT_PARTITIONS).try_collect())
+}
 
 /// A state of the whole hub in which every received message was sent and every acknowledged one was received.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +46,7 @@ pub struct RestoreRange {
     pub to: Timestamp,
 }
 
-/// The restore points of an archive, as of one listing.
+/// The restore points of an archive, up to its end when it was loaded.
 #[derive(Debug)]
 pub struct Timeline {
     archive: Archive,
@@ -49,21 +58,16 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// Lists the archive. [Pin](crate::retention::pin) it first if a cut is to be staged.
+    /// Finds the end of each log. [Pin](crate::retention::pin) it first if a cut is to be staged.
     pub async fn load(archive: &Archive) -> Result<Self, Error> {
-        let (mut logs, partitions) = (Vec::new(), Vec::from_iter(0..archive.partitions));
-        for some in partitions.chunks(CONCURRENT_LISTINGS) {
-            let loading: Vec<_> =
-                some.iter().map(|partition| PartitionLog::load(archive, *partition)).collect();
-            logs.extend(try_join_all(loading).await?);
-        }
-        let floor = archive.times("floors").await?.last().map(|(time, _)| *time);
-        let ceiling =
-            archive.times("forks").await?.first().map(|(time, _)| time.minus(Duration::from_millis(1)));
+        let logs = for_partitions((0..archive.partitions).map(|it| PartitionLog::load(archive, it)));
+        let (logs, floors, forks) = try_join3(logs, archive.times("floors"), archive.times("forks")).await?;
+        let floor = floors.last().map(|(time, _)| *time);
+        let ceiling = forks.first().map(|(time, _)| time.minus(Duration::from_millis(1)));
         Ok(Self { archive: archive.clone(), logs, floor, ceiling })
     }
 
-    /// The cut at a time, or the newest one.
+    /// The cut at a time, or the newest one. It fails if an object that it needs is lost and no older snapshot helps.
     pub async fn cut(&mut self, at: Option<Timestamp>) -> Result<Cut, Error> {
         let found = match at {
             Some(at) => self.cut_at(at).await?,
@@ -77,34 +81,35 @@ impl Timeline {
             Some(last) => self.cut_at(last.to).await?,
             None => None,
         };
-        fallback.ok_or_else(|| Error::NoRestorePoint(explain(at, &ranges)))
+        if let Some(cut) = fallback {
+            return Ok(cut);
+        }
+        let damage = self.damage().await?.first().map(|error| format!(" ({error})"));
+        Err(Error::NoRestorePoint(explain(at, &ranges) + &damage.unwrap_or_default()))
     }
 
     /// The last archived index of each partition. Together they need not be a consistent cut.
     pub async fn ends(&mut self) -> Result<Vec<u64>, Error> {
-        let mut ends = Vec::new();
-        for log in &mut self.logs {
-            ends.push(log.at_or_before(u64::MAX).await?.map_or(0, |end| end.index));
-        }
-        Ok(ends)
+        let ends = for_partitions(self.logs.iter_mut().map(|log| log.at_or_before(END))).await?;
+        let ends: Vec<u64> = ends.into_iter().map(|end| end.map_or(0, |end| end.index)).collect();
+        let unreadable =
+            self.logs.iter().zip(&ends).find_map(|(log, end)| log.damaged.range(end + 1..).next());
+        unreadable.map_or(Ok(ends), |(_, error)| Err(error.clone()))
     }
 
     async fn cut_at(&mut self, at: Timestamp) -> Result<Option<Cut>, Error> {
         if self.floor.is_some_and(|floor| at < floor) || self.ceiling.is_some_and(|ceiling| at > ceiling) {
             return Ok(None);
         }
-        let mut positions = Vec::new();
-        for log in &mut self.logs {
-            let Some(position) = log.at_time(at).await? else { return Ok(None) };
-            positions.push(position);
-        }
+        let positions = for_partitions(self.logs.iter_mut().map(|log| log.at_time(at))).await?;
+        let Some(positions) = positions.into_iter().collect() else { return Ok(None) };
         self.make_consistent(at, positions).await
     }
 
     async fn cut_at_ends(&mut self) -> Result<Option<Cut>, Error> {
         let (mut positions, mut complete) = (Vec::new(), Vec::new());
-        for log in &mut self.logs {
-            let end = log.at_or_before(u64::MAX).await?;
+        let ends = for_partitions(self.logs.iter_mut().map(|log| log.at_or_before(END))).await?;
+        for (log, end) in self.logs.iter_mut().zip(ends) {
             log.check_end(end.as_ref().map_or(0, |end| end.index))?;
             let Some(mut end) = end else { return Ok(None) };
             complete.push(log.through(&end));
@@ -134,46 +139,84 @@ impl Timeline {
             }
             positions[ahead] = earlier;
         }
-        let points = self.logs.iter().zip(&positions).map(|(log, position)| {
-            Some(CutPoint { snapshot: log.snapshot_for(position)?, index: position.index })
-        });
+        let snapshots =
+            for_partitions(self.logs.iter_mut().zip(&positions).map(|(log, it)| log.snapshot_for(it)));
+        let snapshots = snapshots.await?.into_iter();
+        let points = snapshots
+            .zip(&positions)
+            .map(|(snapshot, it)| Some(CutPoint { snapshot: snapshot?, index: it.index }));
         Ok(points.collect::<Option<_>>().map(|points| Cut { at, points, retreat }))
     }
 
     /// The intervals that can be restored, oldest first. The times between them are gaps.
+    ///
+    /// Of a long log it checks the recent part, and the places where an [audit](Self::audit) has found damage.
     pub async fn ranges(&mut self) -> Result<Vec<RestoreRange>, Error> {
-        let mut missing = BTreeSet::new();
         loop {
-            match self.listed_ranges().await {
-                // Retention has deleted it since the listing. A pin does not stop a pruner that has already started.
-                Err(Error::Missing(path)) if missing.insert(path.clone()) => {
-                    *self = Self::load(&self.archive).await?
-                }
-                ranges => return ranges,
+            let known = self.damaged_segments();
+            let ranges = self.intersect_spans().await?;
+            if self.damaged_segments() == known {
+                return Ok(ranges);
             }
         }
     }
 
-    async fn listed_ranges(&mut self) -> Result<Vec<RestoreRange>, Error> {
-        let mut spans = Vec::new();
-        for log in &mut self.logs {
-            spans.push(log.spans().await?);
+    fn damaged_segments(&self) -> usize {
+        self.logs.iter().map(|log| log.damaged.len()).sum()
+    }
+
+    /// The lost and corrupt objects that earlier calls have met or that are marked, unless they have expired.
+    pub async fn damage(&mut self) -> Result<Vec<Error>, Error> {
+        if for_partitions(self.logs.iter_mut().map(|log| log.damage(0))).await?.iter().all(Vec::is_empty) {
+            return Ok(Vec::new());
         }
+        let bases = self.bases().await?;
+        Ok(for_partitions(self.logs.iter_mut().zip(bases).map(|(log, base)| log.damage(base)))
+            .await?
+            .concat())
+    }
+
+    /// Lists every object that a restore point needs, and returns the damage. With a meter it also reads them all.
+    pub async fn audit(mut self, meter: Option<&Meter>) -> Result<Vec<Error>, Error> {
+        let (bases, mut damage) = (self.bases().await?, Vec::new());
+        // One log at a time is held in memory.
+        for (mut log, base) in self.logs.into_iter().zip(bases) {
+            log.audit(base, meter).await?;
+            damage.extend(log.damage(base).await?);
+        }
+        Ok(damage)
+    }
+
+    /// By partition, the oldest snapshot that retention keeps; 0 if that is unknown.
+    async fn bases(&mut self) -> Result<Vec<u64>, Error> {
+        // Retention may have run since the timeline was loaded.
+        if let Some((floor, _)) = self.archive.times("floors").await?.pop() {
+            match self.cut_at(floor).await {
+                Ok(Some(cut)) => return Ok(cut.points.iter().map(|it| it.snapshot).collect()),
+                Err(error) if !error.is_damage() => return Err(error),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        Ok(vec![0; self.logs.len()])
+    }
+
+    async fn intersect_spans(&mut self) -> Result<Vec<RestoreRange>, Error> {
+        let mut spans = for_partitions(self.logs.iter_mut().map(PartitionLog::spans)).await?;
         let mut ranges = Vec::new();
         // Intersects the partitions' oldest spans, then drops the span that ends first.
         while let Some(oldest) = spans.iter().map(|of| of.first().cloned()).collect::<Option<Vec<_>>>() {
-            let (starts, ends): (Vec<Position>, Vec<Timestamp>) = oldest.into_iter().unzip();
-            let Some((to, ending)) = ends.into_iter().zip(0_usize..).min() else { break };
+            let Some((to, ending)) = oldest.iter().map(|it| it.until).zip(0_usize..).min() else { break };
             spans[ending].remove(0);
-            let Some(from) = self.earliest_time(starts).await? else { continue };
+            let Some(from) = self.earliest_time(&oldest).await? else { continue };
             let (from, to) = (from.max(self.floor.unwrap_or(from)), to.min(self.ceiling.unwrap_or(to)));
             ranges.extend((from <= to).then_some(RestoreRange { from, to }));
         }
         Ok(ranges)
     }
 
-    /// The time of the smallest consistent cut that contains `positions`. No cut at a later time retreats past it.
-    async fn earliest_time(&mut self, mut positions: Vec<Position>) -> Result<Option<Timestamp>, Error> {
+    /// The time of the smallest consistent cut that lies in `spans`. No cut at a later time retreats past it.
+    async fn earliest_time(&mut self, spans: &[Span]) -> Result<Option<Timestamp>, Error> {
+        let mut positions: Vec<Position> = spans.iter().map(|it| it.start.clone()).collect();
         loop {
             let lacking = positions.iter().find_map(|position| {
                 position
@@ -184,11 +227,17 @@ impl Timeline {
                     .find(|(peer, needed)| *needed > positions[*peer].index)
             });
             let Some((peer, needed)) = lacking else { return Ok(positions.iter().map(|it| it.at).max()) };
+            if needed > spans[peer].end {
+                return Ok(None);
+            }
             match self.logs[peer].at_or_before(needed).await? {
                 Some(later) if (later.index, later.run) == (needed, positions[peer].run) => {
                     positions[peer] = later
                 }
-                Some(_) | None => return Ok(None),
+                // The span has a hole that was not known. Recording it makes the caller start over.
+                Some(_) | None => {
+                    return self.logs[peer].holes(positions[peer].run, needed, needed).await.map(|_| None);
+                }
             }
         }
     }

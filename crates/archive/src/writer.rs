@@ -10,8 +10,10 @@ use engine::time::Timestamp;
 use prost::Message;
 use storage::tables::snapshot::Rows;
 
-use crate::layout::parse_index;
-use crate::objects::{Head, LogEntry, Manifest, Page, Segment};
+use crate::chain::read_pages;
+use crate::listing::{END, Listing};
+use crate::objects::{Head, LogEntry, Manifest, Page, Segment, Tally};
+use crate::stage::Meter;
 use crate::{Archive, Error, frame, mutants};
 
 /// A segment ends with the entry that brings it to this size.
@@ -20,6 +22,8 @@ pub const SEGMENT_BYTES: usize = 4 << 20;
 pub const PAGE_BYTES: usize = 4 << 20;
 /// Less log than this replays faster than a snapshot is taken.
 const SNAPSHOT_LOG_BYTES_MIN: u64 = 16 << 20;
+/// A smaller segment counts as this much log, because reading it takes a request. That bounds the length of a chain.
+const SEGMENT_WEIGHT_MIN: u64 = 16 << 10;
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Whether a leader whose retained entries start at `first` must [start a run](start_run) before it uploads.
@@ -59,16 +63,20 @@ pub(crate) fn advance(at: &mut Timestamp, depends: &mut [u64], header: &EntryHea
     }
 }
 
-/// Uploads committed `entries`, which start at `progress.upto + 1`.
+/// Uploads committed `entries`, which start at `progress.upto + 1`. `tail` is the last segment, if known.
 ///
 /// If the segment exists, an earlier leader or attempt wrote it, and progress continues after that object.
 pub async fn append(
     archive: &Archive,
     partition: u32,
     progress: &ArchiveProgress,
+    tail: Option<Extent>,
     entries: Vec<LogEntry>,
-) -> Result<ArchiveProgress, Error> {
-    let path = archive.segment_path(partition, progress.upto + 1);
+) -> Result<(ArchiveProgress, Extent), Error> {
+    let (store, first) = (&archive.bucket.store, progress.upto + 1);
+    let path = archive.segment_path(partition, first);
+    let tally =
+        tail.filter(|it| it.last == progress.upto && first > progress.run).and_then(Extent::next_tally);
     let follows_gap = progress.gaps > 0 && progress.upto < progress.run;
     let previous_head = if follows_gap { archive.head(partition).await? } else { None };
     let mut segment = Segment {
@@ -77,22 +85,26 @@ pub async fn append(
         depends: progress.depends.clone(),
         entries,
         previous_head,
+        tally: tally.or(Some(Tally { origin: first, count: 0, bytes: 0 })),
     };
-    if !archive.bucket.create(&path, &segment).await? {
-        let found = archive.bucket.read::<Segment>(&path).await?.0.entries;
-        if found.is_empty() {
-            return Err(Error::corrupt(&path, "it has no entries"));
-        }
-        if found.iter().zip(&segment.entries).any(|(theirs, ours)| theirs != ours) {
-            return Err(Error::Forked(path));
-        }
-        if found.len() > segment.entries.len() {
-            return Err(Error::Unavailable(format!(
-                "{path} has entries that this replica has not committed yet"
-            )));
-        }
-        if !mutants::active("existing-segment-taken-for-ours") {
-            segment.entries = found;
+    let sealed = frame::seal(&path, archive.bucket.edition, &segment.encode_to_vec());
+    let mut bytes = sealed.len() as u64;
+    if !store.create(&path, sealed.clone()).await? {
+        match archive.bucket.read::<Segment>(&path).await {
+            Ok((found, size)) => {
+                check_prefix(&path, &found.entries, &segment.entries)?;
+                if !mutants::active("existing-segment-taken-for-ours") {
+                    (segment, bytes) = (found, size);
+                }
+            }
+            // Nothing builds on it yet.
+            Err(Error::Corrupt { .. }) => store.put(&path, sealed).await?,
+            Err(Error::Missing(_)) => {
+                return Err(Error::Unavailable(format!(
+                    "it reports that {path} exists, but does not return it"
+                )));
+            }
+            Err(error) => return Err(error),
         }
     }
     let (mut next, mut at) = (progress.clone(), progress.at.into());
@@ -102,43 +114,71 @@ pub async fn append(
         next.upto += 1;
         next.log_bytes += entry.data.len() as u64;
     }
-    Ok(ArchiveProgress { at: at.into(), ..next })
+    next.log_bytes = next.log_bytes.max(progress.log_bytes + SEGMENT_WEIGHT_MIN);
+    Ok((ArchiveProgress { at: at.into(), ..next }, Extent::of(first, &segment, bytes)))
 }
 
-/// The first and last index of a segment that a leader has written or read.
+fn check_prefix(path: &str, found: &[LogEntry], ours: &[LogEntry]) -> Result<(), Error> {
+    if found.is_empty() {
+        Err(Error::corrupt(path, "it has no entries"))
+    } else if found.iter().zip(ours).any(|(theirs, ours)| theirs != ours) {
+        Err(Error::Forked(path.to_owned()))
+    } else if found.len() > ours.len() {
+        Err(Error::Unavailable(format!("{path} has entries that this replica has not committed yet")))
+    } else {
+        Ok(())
+    }
+}
+
+/// The place in the log of a segment that was written or read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Tail {
-    /// Names the segment.
-    pub first: u64,
-    /// Inclusive.
-    pub last: u64,
+pub struct Extent {
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    /// The object's size as written.
+    pub(crate) bytes: u64,
+    pub(crate) tally: Option<Tally>,
+    /// The size of its entries.
+    pub entry_bytes: u64,
 }
 
-/// Finds the segment with entry `upto`. `None` means that the store has lost it, so the next segment would not connect.
+impl Extent {
+    pub(crate) fn of(first: u64, segment: &Segment, bytes: u64) -> Self {
+        let entry_bytes = segment.entries.iter().map(|it| it.data.len() as u64).sum();
+        Self {
+            first,
+            last: first + segment.entries.len() as u64 - 1,
+            bytes,
+            tally: segment.tally,
+            entry_bytes,
+        }
+    }
+
+    pub(crate) fn next_tally(self) -> Option<Tally> {
+        self.tally.map(|it| it.plus(1, self.bytes))
+    }
+}
+
+/// Finds the last uploaded segment. If the store has lost it, the next one would not connect.
 ///
 /// It takes one request if `known` is that segment.
 pub async fn find_tail(
     archive: &Archive,
     partition: u32,
-    upto: u64,
-    known: Option<Tail>,
-) -> Result<Option<Tail>, Error> {
-    let store = &archive.bucket.store;
-    if let Some(known) = known.filter(|it| it.last == upto) {
-        return Ok(store.exists(&archive.segment_path(partition, known.first)).await?.then_some(known));
+    progress: &ArchiveProgress,
+    known: Option<Extent>,
+) -> Result<Extent, Error> {
+    let path = |first| archive.segment_path(partition, first);
+    if let Some(known) = known.filter(|it| it.last == progress.upto)
+        && archive.bucket.store.exists(&path(known.first)).await?
+    {
+        return Ok(known);
     }
-    // Most segments are short, so the listing rarely has to reach far back.
-    for after in [1 << 10, 1 << 20, upto].map(|entries| upto.saturating_sub(entries)) {
-        let listed = store.list(&archive.partition_path(partition, "log"), &format!("{after:020}")).await?;
-        let firsts = listed.iter().filter_map(|object| parse_index(&object.name));
-        let Some(first) = firsts.filter(|first| *first <= upto).max() else { continue };
-        let entries = match archive.bucket.read::<Segment>(&archive.segment_path(partition, first)).await {
-            Err(error) if error.is_damage() => return Ok(None),
-            segment => segment?.0.entries.len() as u64,
-        };
-        return Ok(Some(Tail { first, last: first + entries - 1 }).filter(|it| it.last >= upto));
-    }
-    Ok(None)
+    let first =
+        Listing::new(archive, partition).at_or_before(progress.upto).await?.unwrap_or(0).max(progress.run);
+    let (segment, bytes) = archive.bucket.read(&path(first)).await?;
+    let tail = Extent::of(first, &segment, bytes);
+    if tail.last < progress.upto { Err(Error::Missing(path(tail.last + 1))) } else { Ok(tail) }
 }
 
 /// The first index of the newest segment after `upto`, or 0.
@@ -146,9 +186,13 @@ pub async fn find_tail(
 /// If that is beyond the progress that a later quorum read reports, another cluster wrote it. A cluster that was started
 /// from an old disk image finds this out even if retention has deleted the segment that it would collide with.
 pub async fn newest_segment(archive: &Archive, partition: u32, upto: u64) -> Result<u64, Error> {
-    let folder = archive.partition_path(partition, "log");
-    let listed = archive.bucket.store.list(&folder, &format!("{upto:020}")).await?;
-    Ok(listed.iter().filter_map(|object| parse_index(&object.name)).max().unwrap_or(0))
+    let mut listing = Listing::new(archive, partition);
+    let Some(mut newest) = listing.first_in(upto + 1, END).await? else { return Ok(0) };
+    let mut step = 1;
+    while let Some(later) = listing.first_in(newest + step, END).await? {
+        (newest, step) = (later, 2 * step);
+    }
+    Ok(listing.at_or_before(END).await?.unwrap_or(newest))
 }
 
 /// Records that two clusters may have written to the archive since `at`. Restore points end before that time.
@@ -224,6 +268,18 @@ pub async fn snapshot(
         manifest.pages.push(name);
         archive.bucket.store.put(&path, sealed).await?;
     }
-    archive.bucket.create(&archive.manifest_path(partition, applied.index), &manifest).await?;
+    let path = archive.manifest_path(partition, applied.index);
+    if !archive.bucket.create(&path, &manifest).await? {
+        let existing = match archive.bucket.read::<Manifest>(&path).await {
+            Ok((found, _)) if found != manifest => {
+                read_pages(archive, partition, &found, &Meter::default()).await
+            }
+            read => read.map(drop),
+        };
+        match existing {
+            Err(error) if error.is_damage() => archive.bucket.put(&path, &manifest).await?,
+            existing => existing?,
+        }
+    }
     Ok(Snapshot { index: applied.index, bytes })
 }

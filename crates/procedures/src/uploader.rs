@@ -5,15 +5,16 @@
 
 use std::time::Duration;
 
-use archive::objects::{Head, LogEntry};
-use archive::writer::{self, Snapshot, Tail};
-use archive::{Archive, Error};
+use archive::chain::{self, Chain};
+use archive::objects::{Descriptor, Head, LogEntry};
+use archive::writer::{self, Extent, Snapshot};
+use archive::{Archive, Error, damage};
 use engine::catalog::backup::BackupConfig;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
-use engine::partition::maintenance::{ArchiveProgress, FROZEN_SUPERSEDED, Maintenance, Operation};
+use engine::partition::maintenance::{ArchiveProgress, Barrier, FROZEN_SUPERSEDED, Maintenance, Operation};
 use engine::time::Timestamp;
-use futures_util::future::try_join_all;
+use futures_util::future::{join, try_join_all};
 use partition::maintenance::MaintenanceStatus;
 use partition::messages::Unavailable;
 use runtime::observe::codes;
@@ -21,16 +22,22 @@ use runtime::observe::codes;
 use crate::OperationError;
 
 /// Upload intervals between two heartbeats: a minute by default.
-const HEARTBEAT_INTERVALS: u32 = 12;
+pub const HEARTBEAT_INTERVALS: u32 = 12;
 
 /// The next steps when a location lacks what this cluster has written there.
 pub const MOUNT_ADVICE: &str = "check that every node reaches the same store, which for a directory means a \
-    shared mount. If the store is lost, run `outlast backup disable` for all hubs that use it, and then \
-    `outlast backup enable`";
+    shared mount. If the store is lost, start again with `outlast backup create HUB --new-store`";
 
 /// The error for a store that lacks the archive to which a hub uploads.
 pub fn archive_not_found(BackupConfig { url, archive, .. }: &BackupConfig) -> Error {
     Error::Unavailable(format!("this node does not find archives/{archive} under {url}; {MOUNT_ADVICE}"))
+}
+
+async fn descriptor(archive: &Archive, state: &Maintenance) -> Result<Descriptor, Error> {
+    match archive.bucket.open(&archive.id).await {
+        Err(Error::Missing(_)) => Err(archive_not_found(&state.config)),
+        opened => Ok(opened?.1),
+    }
 }
 
 /// The node on which an [`Uploader`] runs. It may have lost the leadership without knowing.
@@ -66,7 +73,7 @@ pub struct Uploader<'a, H> {
     /// Monotonic time of the last heartbeat, and the last barrier that it covered.
     heartbeat: Option<(Duration, u64)>,
     /// The newest segment that this leader has seen in the store.
-    tail: Option<Tail>,
+    tail: Option<Extent>,
     /// The outcome of a snapshot that the progress does not record yet. The caller sets it between rounds.
     pub finished: Option<Result<Snapshot, OperationError>>,
 }
@@ -129,10 +136,25 @@ impl<'a, H: Host> Uploader<'a, H> {
             || self.heartbeat.is_none_or(|(at, barrier)| {
                 barrier < state.barrier || now >= at + every * HEARTBEAT_INTERVALS
             });
-        let confirmed = if is_due { Some(self.check_ownership(&archive, &status).await?) } else { None };
+        let (confirmed, chain) = if is_due {
+            let chain = Box::pin(chain::check(&archive, self.partition.0, &state.progress));
+            let (confirmed, chain) = join(self.check_ownership(&archive, &status), chain).await;
+            (Some(confirmed?), Some(chain))
+        } else {
+            (None, None)
+        };
         if state.is_archiving() {
+            let has_snapshot =
+                state.progress.snapshot >= state.progress.run.max(state.snapshot_wanted).max(1);
+            match chain {
+                Some(Err(error)) => self.heal(&archive, &status, error).await?,
+                Some(Ok(Chain::Unknown)) if has_snapshot => {
+                    self.host.propose(Operation::Barrier(Barrier { snapshot: true })).await?;
+                }
+                Some(Ok(Chain::Unknown | Chain::Unbroken)) | None => {}
+            }
             let wanted = confirmed.as_ref().unwrap_or(&status).last_command;
-            let index = self.upload_through(&archive, wanted, is_due).await?;
+            let index = self.upload_through(&archive, wanted).await?;
             if let Some(confirmed) = &confirmed {
                 writer::put_head(&archive, self.partition.0, Head { index, through: confirmed.now }).await?;
             }
@@ -152,10 +174,7 @@ impl<'a, H: Host> Uploader<'a, H> {
         if !state.freezes.iter().any(|it| it == FROZEN_SUPERSEDED) && archive.superseded().await?.is_some() {
             self.host.propose(Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
         }
-        archive.bucket.open(&archive.id).await.map_err(|error| match error {
-            Error::Missing(_) => archive_not_found(&state.config),
-            other => other,
-        })?;
+        descriptor(archive, state).await?;
         let newest = match self.heartbeat {
             None => writer::newest_segment(archive, self.partition.0, state.progress.upto).await?,
             Some(_) => 0,
@@ -170,53 +189,74 @@ impl<'a, H: Host> Uploader<'a, H> {
     }
 
     /// Uploads segments until the archive has `index` and a segment in its current run. Returns its last index.
-    ///
-    /// If the store has lost the previous segment, a new run starts, which records a gap and makes a snapshot due. That
-    /// is checked before each upload, and with `check_idle` also when there is nothing to upload.
-    async fn upload_through(
-        &mut self,
-        archive: &Archive,
-        index: u64,
-        mut check_idle: bool,
-    ) -> Result<u64, OperationError> {
+    async fn upload_through(&mut self, archive: &Archive, index: u64) -> Result<u64, OperationError> {
         loop {
             let (status, entries) = self.host.retained(self.segment_bytes).await?;
-            let MaintenanceStatus { state, first_retained, pending_since, now, .. } = self.current(status)?;
-            let progress = &state.progress;
-            let is_behind = progress.upto < index.max(progress.run);
-            let checks_tail = std::mem::take(&mut check_idle) || is_behind;
-            let next = if writer::needs_run(progress, first_retained)
-                || (checks_tail && self.has_lost_tail(archive, &state).await?)
-            {
-                let reads: Vec<_> =
-                    (0..archive.partitions).map(|it| self.host.read(PartitionId(it))).collect();
-                let depends = try_join_all(reads).await?.iter().map(|it| it.last_command).collect();
-                writer::start_run(progress, first_retained, pending_since.unwrap_or(now).into(), depends)
-            } else if is_behind {
-                let next = writer::append(archive, self.partition.0, progress, entries).await?;
-                self.tail = Some(Tail { first: progress.upto + 1, last: next.upto });
-                next
-            } else {
+            let status = self.current(status)?;
+            let (partition, progress) = (self.partition.0, &status.state.progress);
+            if writer::needs_run(progress, status.first_retained) {
+                self.start_run(archive, &status, progress).await?;
+                continue;
+            }
+            if progress.upto >= index.max(progress.run) {
                 return Ok(progress.upto);
-            };
-            let (bytes, gaps) = (next.log_bytes - progress.log_bytes, next.gaps - progress.gaps);
+            }
+            if progress.upto >= progress.run {
+                match writer::find_tail(archive, partition, progress, self.tail).await {
+                    Ok(tail) => self.tail = Some(tail),
+                    Err(error) => {
+                        self.heal(archive, &status, error).await?;
+                        continue;
+                    }
+                }
+            }
+            let (next, tail) = writer::append(archive, partition, progress, self.tail, entries).await?;
+            self.tail = Some(tail);
             self.record(next).await?;
-            self.host.count(bytes, gaps);
+            self.host.count(tail.entry_bytes, 0);
         }
     }
 
-    /// Whether the store lacks the last segment of the current run, for example because it is an older copy.
-    async fn has_lost_tail(&mut self, archive: &Archive, state: &Maintenance) -> Result<bool, Error> {
-        let ArchiveProgress { upto, run, .. } = state.progress;
-        if upto < run {
-            return Ok(false);
+    /// Starts a run of segments, which makes a snapshot due. Any run but the first records a gap.
+    async fn start_run(
+        &self,
+        archive: &Archive,
+        status: &MaintenanceStatus,
+        progress: &ArchiveProgress,
+    ) -> Result<(), OperationError> {
+        let reads: Vec<_> = (0..archive.partitions).map(|it| self.host.read(PartitionId(it))).collect();
+        let depends = try_join_all(reads).await?.iter().map(|it| it.last_command).collect();
+        let at = status.pending_since.unwrap_or(status.now).into();
+        self.record(writer::start_run(progress, status.first_retained, at, depends)).await?;
+        self.host.count(0, u64::from(progress.run > 0));
+        Ok(())
+    }
+
+    /// Reports an object that the store has lost, and starts a run that does not need it. Returns any other error.
+    async fn heal(
+        &self,
+        archive: &Archive,
+        status: &MaintenanceStatus,
+        error: Error,
+    ) -> Result<(), OperationError> {
+        if !error.is_damage() {
+            return Err(error.into());
         }
-        self.tail = writer::find_tail(archive, self.partition.0, upto, self.tail).await?;
-        match self.tail {
-            // This is another store. The right one may return, and then needs no gap.
-            None if !archive.exists().await? => Err(archive_not_found(&state.config)),
-            tail => Ok(tail.is_none()),
+        // This may be another store. The right one may return, and then needs no gap.
+        let (progress, descriptor) = (&status.state.progress, descriptor(archive, &status.state).await?);
+        // Retention may have deleted what a deposed leader knows as the end of the archive.
+        if self.host.read(self.partition).await?.state.progress.version != progress.version {
+            return Err(Unavailable::NotLeading.into());
         }
+        let (code, partition) = (&codes::BACKUP_DAMAGED, self.partition.0);
+        tracing::error!(code = code.id, hub = descriptor.hub.name, partition, %error, "{}", code.title);
+        damage::mark(archive, std::slice::from_ref(&error)).await?;
+        let error = OperationError::from(error).record();
+        // The gap closes within seconds. The failed verification stays visible until another one passes.
+        archive.record_verification(self.host.now(), Err(error.clone())).await?;
+        // It is not known how much is lost.
+        let exposed_since = Some(Timestamp::from(descriptor.started).min(progress.at.into()).into());
+        self.start_run(archive, status, &ArchiveProgress { error, exposed_since, ..progress.clone() }).await
     }
 
     /// Records a finished snapshot, and clears the error of an earlier round unless another snapshot is due.
@@ -225,7 +265,7 @@ impl<'a, H: Host> Uploader<'a, H> {
         if let Some(snapshot) = self.finished.take().transpose()? {
             self.finished = Some(Ok(snapshot));
             // A snapshot is usable only once the log reaches it.
-            self.upload_through(archive, snapshot.index, false).await?;
+            self.upload_through(archive, snapshot.index).await?;
             self.record(snapshot.record(&self.status().await?.state.progress, now)).await?;
             self.finished = None;
         }

@@ -1,14 +1,14 @@
 //! Reads a range of one partition's archived log in order.
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
 
 use engine::id::LogId;
 use engine::partition::command::Entry;
-use futures_util::future::try_join_all;
 use prost::Message;
 
-use super::{Meter, PREFETCH};
+use super::Meter;
+use crate::download::Download;
+use crate::listing::Listing;
 use crate::objects::{LogEntry, Segment};
 use crate::{Archive, Error};
 
@@ -20,8 +20,9 @@ pub struct Entries<'a> {
     /// Index of the entry returned last, and of the last one wanted.
     index: u64,
     last: u64,
-    /// First indexes of the segments that are not fetched yet.
-    segments: VecDeque<u64>,
+    /// First index and size of the segments that are not consumed yet.
+    segments: VecDeque<(u64, u64)>,
+    pub(super) download: Download,
     /// Entries from `index + 1` on, each with the first index of its segment.
     fetched: VecDeque<(u64, LogEntry)>,
     meter: &'a Meter,
@@ -35,12 +36,23 @@ impl<'a> Entries<'a> {
         (after, last): (u64, u64),
         meter: &'a Meter,
     ) -> Result<Self, Error> {
-        let mut sizes = archive.bucket.list_indexes(&archive.partition_path(partition, "log")).await?;
-        let start = sizes.range(..=after + 1).next_back().map_or(0, |(first, _)| *first);
-        sizes.retain(|first, _| after < last && (start..=last).contains(first));
-        meter.total.fetch_add(sizes.values().sum(), Ordering::Relaxed);
-        let segments = sizes.into_keys().collect();
-        Ok(Self { archive, partition, index: after, last, segments, fetched: VecDeque::new(), meter })
+        let (mut listing, mut segments) = (Listing::new(archive, partition), Vec::new());
+        if after < last {
+            let start = listing.at_or_before(after + 1).await?.unwrap_or(after);
+            segments = listing.range(start, last).await?;
+        }
+        meter.expect(segments.iter().map(|it| it.1).sum());
+        let (download, segments) = (Download::segments(archive, partition, &segments), segments.into());
+        Ok(Self {
+            archive,
+            partition,
+            index: after,
+            last,
+            segments,
+            download,
+            fetched: VecDeque::new(),
+            meter,
+        })
     }
 
     /// The next position and its command. Raft's own entries have none.
@@ -64,12 +76,10 @@ impl<'a> Entries<'a> {
     }
 
     async fn fetch(&mut self) -> Result<(), Error> {
-        let firsts: Vec<u64> = self.segments.drain(..PREFETCH.min(self.segments.len())).collect();
-        let paths: Vec<String> =
-            firsts.iter().map(|first| self.archive.segment_path(self.partition, *first)).collect();
-        let reads: Vec<_> = paths.iter().map(|path| self.archive.bucket.read::<Segment>(path)).collect();
-        for (first, (segment, bytes)) in firsts.into_iter().zip(try_join_all(reads).await?) {
-            let next = self.index + 1 + self.fetched.len() as u64;
+        if let (Some(read), Some((first, bytes))) =
+            (self.download.next::<Segment>().await, self.segments.pop_front())
+        {
+            let (segment, next) = (read?.0, self.index + 1);
             if first > next {
                 return Err(Error::Missing(self.archive.segment_path(self.partition, next)));
             }

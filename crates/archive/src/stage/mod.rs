@@ -1,7 +1,7 @@
 //! Rebuilds table files from a cut: load the snapshot, then replay the log with all effects discarded.
 //!
-//! Memory use is bounded by a few objects and one batch of rows, whatever the hub's size. These functions block on the
-//! disk between their awaits.
+//! Memory use is bounded by the read-ahead of two partitions and one batch of rows, whatever the hub's size. These
+//! functions block on the disk between their awaits.
 
 mod entries;
 pub mod recovery;
@@ -9,6 +9,7 @@ pub mod salvage;
 pub mod standby;
 mod table;
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,18 +19,17 @@ use engine::id::PartitionId;
 use engine::partition::maintenance::{self, AdoptLineage, Channel, Operation};
 use engine::partition::view;
 use engine::rows::{Key, row_digest};
-use futures_util::{StreamExt, stream};
+use futures_util::future::try_join;
 use platform::Disk;
 use storage::tables::{Applied, snapshot};
 
 pub use entries::Entries;
 pub use table::StagedTable;
 
+use crate::download::Download;
 use crate::objects::{Manifest, Page};
+use crate::timeline::for_partitions;
 use crate::{Archive, Error, mutants};
-
-/// Objects that are downloaded concurrently.
-const PREFETCH: usize = 4;
 
 /// Progress that another thread can read.
 #[derive(Debug, Default)]
@@ -62,6 +62,7 @@ pub struct Source<'a> {
     partition: u32,
     point: CutPoint,
     manifest: Manifest,
+    pages: Download,
     entries: Entries<'a>,
     meter: &'a Meter,
 }
@@ -74,16 +75,92 @@ impl<'a> Source<'a> {
         point: CutPoint,
         meter: &'a Meter,
     ) -> Result<Self, Error> {
-        let manifest: Manifest =
-            archive.bucket.read(&archive.manifest_path(partition, point.snapshot)).await?.0;
-        meter.total.fetch_add(manifest.bytes, Ordering::Relaxed);
-        let entries = Entries::open(archive, partition, (point.snapshot, point.index), meter).await?;
-        Ok(Self { archive, partition, point, manifest, entries, meter })
+        match Self::open_exactly(archive, partition, point, meter).await {
+            Err(error) => Self::open_older(archive, partition, point, meter, error).await,
+            opened => opened,
+        }
+    }
+
+    /// Opens every partition of a cut.
+    pub async fn open_all(
+        archive: &'a Archive,
+        cut: &[CutPoint],
+        meter: &'a Meter,
+    ) -> Result<Vec<Self>, Error> {
+        let opening =
+            for_partitions((0..).zip(cut).map(|(partition, it)| Self::open(archive, partition, *it, meter)));
+        opening.await
+    }
+
+    async fn open_exactly(
+        archive: &'a Archive,
+        partition: u32,
+        point: CutPoint,
+        meter: &'a Meter,
+    ) -> Result<Self, Error> {
+        let path = archive.manifest_path(partition, point.snapshot);
+        let entries = Entries::open(archive, partition, (point.snapshot, point.index), meter);
+        let ((manifest, _), entries) = try_join(archive.bucket.read::<Manifest>(&path), entries).await?;
+        meter.expect(manifest.bytes);
+        let pages = Download::pages(archive, partition, &manifest.pages);
+        Ok(Self { archive, partition, point, manifest, pages, entries, meter })
+    }
+
+    /// Opens the same position from an older snapshot if `cause` is damage and there is one. Otherwise returns `cause`.
+    async fn open_older(
+        archive: &'a Archive,
+        partition: u32,
+        point: CutPoint,
+        meter: &'a Meter,
+        cause: Error,
+    ) -> Result<Self, Error> {
+        if cause.is_damage() {
+            let mut snapshots =
+                archive.bucket.list_indexes(&archive.partition_path(partition, "snapshots")).await?;
+            snapshots.retain(|index, _| *index < point.snapshot);
+            while let Some((snapshot, _)) = snapshots.pop_last() {
+                match Self::open_exactly(archive, partition, CutPoint { snapshot, ..point }, meter).await {
+                    Err(error) if error.is_damage() => {}
+                    opened => return opened,
+                }
+            }
+        }
+        Err(cause)
+    }
+
+    /// Starts to download, so that the first objects arrive while another partition is staged.
+    pub async fn read_ahead(&mut self) {
+        self.pages.start().await;
+        self.entries.download.start().await;
     }
 
     /// Builds a durable table file at `path`, replacing any other, and checks it against the leader's digests.
+    ///
+    /// If the snapshot is damaged, it starts from an older one. If that fails too, the error names the first damage.
     pub async fn stage(mut self, disk: &Arc<dyn Disk>, path: &Path) -> Result<StagedTable, Error> {
-        let digest = self.load_snapshot(disk, path).await?;
+        let mut damage = None;
+        let outcome = loop {
+            self.read_ahead().await;
+            match self.load_snapshot(disk, path).await {
+                Ok(digest) => break self.replay(disk, path, digest).await,
+                Err(error) if error.is_damage() => {
+                    let cause = damage.get_or_insert(error).clone();
+                    self = Box::pin(Self::open_older(
+                        self.archive,
+                        self.partition,
+                        self.point,
+                        self.meter,
+                        cause,
+                    ))
+                    .await?;
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        outcome.map_err(|error| damage.filter(|_| error.is_damage()).unwrap_or(error))
+    }
+
+    async fn replay(&mut self, disk: &Arc<dyn Disk>, path: &Path, digest: u64) -> Result<StagedTable, Error> {
         let mut table = StagedTable::open(disk, path)?;
         let meta = table.view(view::meta)?;
         if (meta.digest, meta.partition, meta.partitions)
@@ -100,17 +177,13 @@ impl<'a> Source<'a> {
     }
 
     /// Returns the state digest of the loaded rows.
-    async fn load_snapshot(&self, disk: &Arc<dyn Disk>, path: &Path) -> Result<u64, Error> {
-        let Self { archive, partition, manifest, .. } = self;
+    async fn load_snapshot(&mut self, disk: &Arc<dyn Disk>, path: &Path) -> Result<u64, Error> {
+        let Self { archive, partition, manifest, pages, point, meter, entries: _ } = self;
         let mut file = snapshot::SnapshotWriter::begin(Arc::clone(disk), path, table::options())?;
-        let paths: Vec<String> =
-            manifest.pages.iter().map(|name| archive.page_path(*partition, name)).collect();
-        let reads: Vec<_> = paths.iter().map(|path| archive.bucket.read::<Page>(path)).collect();
-        let (mut pages, mut digest) = (stream::iter(reads).buffered(PREFETCH), 0_u64);
-        let mismatch =
-            |why: String| Error::corrupt(&archive.manifest_path(*partition, self.point.snapshot), why);
+        let mut digest = 0_u64;
+        let mismatch = |why: String| Error::corrupt(&archive.manifest_path(*partition, point.snapshot), why);
         let mut last_key = None;
-        while let Some((page, bytes)) = pages.next().await.transpose()? {
+        while let Some((page, bytes)) = pages.next::<Page>().await.transpose()? {
             if !last_key.iter().chain(&page.keys).is_sorted_by(|one, next| one < next) {
                 return Err(mismatch("the rows of its pages are out of order".to_owned()));
             }
@@ -120,9 +193,9 @@ impl<'a> Source<'a> {
                 digest = digest.wrapping_add(row_digest(&Key::from_bytes(key.clone()), value));
             }
             file.put(rows)?;
-            self.meter.advance(bytes);
+            meter.advance(bytes);
         }
-        let applied = Applied { index: self.point.snapshot, term: manifest.term, ..Applied::default() };
+        let applied = Applied { index: point.snapshot, term: manifest.term, ..Applied::default() };
         match file.finish(applied, snapshot::Totals { rows: manifest.rows, digest: manifest.checksum }) {
             Err(storage::Error::CorruptTable { why, .. }) => return Err(mismatch(why)),
             finished => drop(finished?),
@@ -144,11 +217,13 @@ pub async fn stage_hub(
     if cut.len() != archive.partitions as usize || paths.len() != cut.len() {
         return Err(Error::Inconsistent(format!("the cut does not have {} partitions", archive.partitions)));
     }
-    let (mut sources, mut channels) = (Vec::new(), Vec::new());
-    for (partition, point) in (0..).zip(cut) {
-        sources.push(Source::open(archive, partition, *point, meter).await?);
-    }
-    for (source, path) in sources.into_iter().zip(paths) {
+    let (mut sources, mut channels) =
+        (VecDeque::from(Source::open_all(archive, cut, meter).await?), Vec::new());
+    for path in paths {
+        for source in sources.iter_mut().take(2) {
+            source.read_ahead().await;
+        }
+        let Some(source) = sources.pop_front() else { break };
         let partition = PartitionId(source.partition);
         let mut table = source.stage(disk, path).await?;
         let cursors = (0..archive.partitions)

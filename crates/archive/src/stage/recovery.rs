@@ -16,7 +16,7 @@ use prost::Message;
 use storage::tables::{Applied, Tables, snapshot};
 
 use super::{Entries, Meter, StagedTable, table};
-use crate::objects::LogEntry;
+use crate::objects::{LogEntry, Manifest};
 use crate::partition_log::PartitionLog;
 use crate::{Archive, Error, mutants};
 
@@ -52,19 +52,15 @@ impl SealedLog {
 }
 
 /// The newest position at or before `index` to which one partition can be restored, whatever the others hold.
+///
+/// If objects are lost, that can be before the end of the archive.
 pub async fn archived_point(
     archive: &Archive,
     partition: u32,
     index: u64,
 ) -> Result<Option<CutPoint>, Error> {
-    let (mut log, mut before) = (PartitionLog::load(archive, partition).await?, index);
-    while let Some(end) = log.at_or_before(before).await? {
-        if let Some(snapshot) = log.snapshot_for(&end) {
-            return Ok(Some(CutPoint { snapshot, index: end.index }));
-        }
-        before = end.run - 1;
-    }
-    Ok(None)
+    let found = PartitionLog::load(archive, partition).await?.last_reachable(index).await?;
+    Ok(found.map(|(snapshot, index)| CutPoint { snapshot, index }))
 }
 
 /// The last entry to which one partition can be restored.
@@ -72,9 +68,13 @@ pub async fn last_archived(archive: &Archive, partition: u32) -> Result<Option<L
     if crate::writer::is_forked(archive).await? {
         return Err(Error::Forked(format!("archive {}", archive.id)));
     }
-    let Some(CutPoint { index, .. }) = archived_point(archive, partition, u64::MAX).await? else {
+    let Some(CutPoint { snapshot, index }) = archived_point(archive, partition, u64::MAX).await? else {
         return Ok(None);
     };
+    if snapshot == index {
+        let (manifest, _) = archive.bucket.read::<Manifest>(&archive.manifest_path(partition, index)).await?;
+        return Ok(Some(LogId { term: manifest.term, index }));
+    }
     let meter = Meter::default();
     let mut entries = Entries::open(archive, partition, (index - 1, index), &meter).await?;
     Ok(entries.next_entry().await?.map(|(id, _)| id))

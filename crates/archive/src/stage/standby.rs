@@ -21,6 +21,7 @@ use storage::tables::snapshot;
 
 use super::{Entries, Meter, Source, StagedTable, check_channels, stage_hub};
 use crate::link::{Heartbeat, StandbyCut};
+use crate::listing::Listing;
 use crate::objects::{LogEntry, Segment};
 use crate::{Archive, Error, Timeline, retention, writer};
 
@@ -253,9 +254,9 @@ impl Standby {
         let mut tails = Vec::new();
         for (partition, path) in (0..).zip(&self.paths) {
             let Some(table) = self.open_table(path) else { return Ok(false) };
-            let (folder, next) = (self.archive.partition_path(partition, "log"), table.applied().index + 1);
-            let segments = self.archive.bucket.list_indexes(&folder).await?;
-            let next_segment = segments.into_keys().rfind(|first| *first <= next).unwrap_or(next);
+            let next = table.applied().index + 1;
+            let next_segment =
+                Listing::new(&self.archive, partition).at_or_before(next).await?.unwrap_or(next);
             let (pending, through) = (VecDeque::new(), Timestamp::ZERO);
             tails.push(Tail { partition, table, pending, next_segment, is_at_end: false, through });
         }

@@ -144,6 +144,7 @@ pub(crate) struct Leader {
     rows: WorkingSet,
     pub(crate) pending: Vec<LogEntry>,
     pub(crate) progress: ArchiveProgress,
+    pub(crate) tail: Option<writer::Extent>,
     /// The state digest by log index.
     pub(crate) digests: BTreeMap<u64, u64>,
 }
@@ -210,7 +211,9 @@ impl Leader {
 
     pub(crate) fn upload(&mut self) -> &mut Self {
         let entries = std::mem::take(&mut self.pending);
-        self.progress = wait(writer::append(&self.archive, self.partition, &self.progress, entries)).unwrap();
+        let (progress, tail) =
+            wait(writer::append(&self.archive, self.partition, &self.progress, self.tail, entries)).unwrap();
+        (self.progress, self.tail) = (progress, Some(tail));
         self
     }
 
@@ -255,6 +258,7 @@ pub(crate) fn hub<const N: usize>() -> (Arc<MemoryStore>, [Leader; N]) {
             rows: WorkingSet::new(),
             pending: Vec::new(),
             progress: ArchiveProgress::default(),
+            tail: None,
             digests: BTreeMap::new(),
         };
         let epoch = RaiseEpoch { lineage: 1, lease: 1, partition, partitions, ..RaiseEpoch::default() };

@@ -21,7 +21,7 @@ fn a_leader_continues_after_an_existing_segment_only_if_it_has_committed_the_sam
     let (_, [mut leader]) = hub();
     let entries = leader.work(20).work(30).pending.clone();
     let append = |range: std::ops::Range<usize>| {
-        wait(writer::append(&leader.archive, 0, &leader.progress, entries[range].to_vec()))
+        wait(writer::append(&leader.archive, 0, &leader.progress, leader.tail, entries[range].to_vec()))
     };
     let first = append(0..2).unwrap();
     assert_eq!(append(0..4), Ok(first));
