@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join, try_join_all};
 
+use crate::download::Download;
 use crate::layout::parse_index;
 use crate::objects::{CatalogSnapshot, ClusterRecovery};
 use crate::{Bucket, Error};
@@ -51,6 +52,25 @@ impl Bucket {
             .iter()
             .filter_map(|it| parse_index(it.name.strip_prefix(cluster)?.strip_prefix('-')?))
             .collect())
+    }
+
+    /// Reads every snapshot of a cluster. Returns an error for each that is corrupt.
+    pub async fn audit_catalogs(&self, cluster: &str) -> Result<Vec<Error>, Error> {
+        let (mut listed, mut damage) = (self.list("catalogs").await?, Vec::new());
+        listed.retain(|it| {
+            it.name.split_once('-').is_some_and(|(of, it)| of == cluster && parse_index(it).is_some())
+        });
+        let objects = listed.into_iter().map(|it| (format!("catalogs/{}", it.name), it.bytes)).collect();
+        let mut download = Download::new(self, objects);
+        while let Some(read) = download.next::<CatalogSnapshot>().await {
+            match read {
+                // Retention may have deleted it since the listing.
+                Ok(_) | Err(Error::Missing(_)) => {}
+                Err(error) if error.is_damage() => damage.push(error),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(damage)
     }
 
     async fn lost_catalogs(&self, cluster: &str) -> Result<Vec<CatalogSnapshot>, Error> {

@@ -77,7 +77,9 @@ impl PartitionLog {
             let first = self.listing.at_or_before(from).await?.filter(|first| *first >= run);
             let listed = self.listing.range(first.unwrap_or(from), to).await?;
             let (mut wanted, mut holes) = self.compare(&listed, to);
-            holes.splice(..0, first.is_none().then_some(run));
+            if first.is_none() {
+                holes.insert(0, run);
+            }
             // A listing can miss an object that is created while it runs.
             wanted.extend(holes.iter().filter(|it| self.is_unread(**it)).map(|it| (*it, 0)));
             if wanted.is_empty() {

@@ -11,7 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, MaybeDone, maybe_done};
 use prost::Message;
 
-use crate::{Archive, Error, Store, frame};
+use crate::{Archive, Bucket, Error, Store, frame};
 
 /// Objects that are in flight or wait for the consumer.
 const OBJECTS_MAX: usize = 256;
@@ -36,20 +36,23 @@ impl std::fmt::Debug for Download {
 }
 
 impl Download {
-    fn new(archive: &Archive, objects: VecDeque<(String, u64)>) -> Self {
-        Self { store: Arc::clone(&archive.bucket.store), objects, reads: VecDeque::new(), bytes: 0 }
+    pub(crate) fn new(bucket: &Bucket, objects: VecDeque<(String, u64)>) -> Self {
+        Self { store: Arc::clone(&bucket.store), objects, reads: VecDeque::new(), bytes: 0 }
     }
 
     /// Segments by first index and size.
     pub(crate) fn segments(archive: &Archive, partition: u32, segments: &[(u64, u64)]) -> Self {
         let objects = segments.iter().map(|(first, bytes)| (archive.segment_path(partition, *first), *bytes));
-        Self::new(archive, objects.collect())
+        Self::new(&archive.bucket, objects.collect())
     }
 
     /// Snapshot pages by name. A manifest has only their total size, so each counts as barely compressed.
     pub(crate) fn pages(archive: &Archive, partition: u32, names: &[String]) -> Self {
         let bytes = crate::writer::PAGE_BYTES as u64 / 2;
-        Self::new(archive, names.iter().map(|name| (archive.page_path(partition, name), bytes)).collect())
+        Self::new(
+            &archive.bucket,
+            names.iter().map(|name| (archive.page_path(partition, name), bytes)).collect(),
+        )
     }
 
     /// Starts as many reads as the budget allows, without waiting for them.

@@ -155,6 +155,8 @@ pub const BACKUPS: &[&str] = &[
     "archive progress lost a race",
     "deposed leader uploaded a segment",
     "archive has a gap",
+    "store lost a segment",
+    "store lost part of a snapshot",
     "late restore step accepted",
     "late restore step refused",
     "hub frozen and thawed",

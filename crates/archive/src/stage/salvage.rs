@@ -12,18 +12,16 @@ use engine::partition::effect::{Effect, Reply};
 use engine::partition::maintenance::{Maintain, Operation};
 use engine::partition::view;
 use engine::time::Timestamp;
-use futures_util::future::try_join_all;
 use platform::Disk;
 
 use super::{Entries, Meter, Source, StagedTable};
-use crate::layout::parse_index;
-use crate::objects::{Manifest, Page};
+use crate::chain::read_pages;
+use crate::objects::Manifest;
 use crate::partition_log::PartitionLog;
 use crate::{Archive, Error};
 
 /// An index beyond the end of every log.
 pub const LOG_END: u64 = 1 << 61;
-const CONCURRENT_PAGES: usize = 8;
 
 /// Separates damage, in the inner result, from the failures that end an operation.
 fn damage<T>(outcome: Result<T, Error>) -> Result<Result<T, Error>, Error> {
@@ -70,16 +68,7 @@ impl<'a> IntactEntries<'a> {
                     self.range.0 += 1;
                     return Ok(entry);
                 }
-                // Segments are fetched ahead, so intact ones may precede the one that failed.
-                Err(error) => {
-                    let first = if let Error::Missing(path) | Error::Corrupt { path, .. } = &error {
-                        path.rsplit('/').next().and_then(parse_index)
-                    } else {
-                        None
-                    };
-                    self.range.1 = first.filter(|it| *it <= self.range.1).map_or(0, |it| it - 1);
-                    (self.entries, self.damage) = (None, Some(error));
-                }
+                Err(error) => (self.range.1, self.entries, self.damage) = (self.range.0, None, Some(error)),
             }
         }
         Ok(None)
@@ -117,12 +106,7 @@ pub async fn intact_end(archive: &Archive, partition: u32, index: u64) -> Result
 
 async fn read_snapshot(archive: &Archive, partition: u32, index: u64) -> Result<(), Error> {
     let (manifest, _) = archive.bucket.read::<Manifest>(&archive.manifest_path(partition, index)).await?;
-    let paths = Vec::from_iter(manifest.pages.iter().map(|name| archive.page_path(partition, name)));
-    for some in paths.chunks(CONCURRENT_PAGES) {
-        let reads: Vec<_> = some.iter().map(|path| archive.bucket.read::<Page>(path)).collect();
-        try_join_all(reads).await?;
-    }
-    Ok(())
+    read_pages(archive, partition, &manifest, &Meter::default()).await
 }
 
 /// The first and the last index of a partition's archived log, as far as its segments show them.

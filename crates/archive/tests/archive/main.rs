@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod chains;
 mod damage;
 mod formats;
 mod fuzz;

@@ -33,7 +33,7 @@ pub(crate) type Objects = BTreeMap<String, Bytes>;
 #[derive(Debug, Default)]
 pub(crate) struct MemoryStore {
     objects: Mutex<Objects>,
-    requests: AtomicU64,
+    pub(crate) requests: AtomicU64,
     ignores_create_only: bool,
 }
 
@@ -96,11 +96,11 @@ impl Store for MemoryStore {
     }
 
     async fn list_page(&self, folder: &str, after: &str) -> Result<ListPage, Error> {
-        let listed = |(path, bytes): (&String, &Bytes)| {
-            let name = path.strip_prefix(folder)?.strip_prefix('/').filter(|name| *name > after)?;
-            Some(Listed { name: name.to_owned(), bytes: bytes.len() as u64 })
-        };
-        Ok(ListPage::first(PAGE_OBJECTS, self.objects().iter().filter_map(listed)))
+        let (prefix, objects) = (format!("{folder}/"), self.objects());
+        let listed = objects.range(format!("{prefix}{after}\0")..).map_while(|(path, bytes)| {
+            Some(Listed { name: path.strip_prefix(&prefix)?.to_owned(), bytes: bytes.len() as u64 })
+        });
+        Ok(ListPage::first(PAGE_OBJECTS, listed))
     }
 
     async fn delete(&self, path: &str) -> Result<(), Error> {

@@ -6,6 +6,7 @@
 pub(crate) mod archivers;
 pub(crate) mod catalog;
 mod founders;
+mod lost_objects;
 pub(crate) mod readers;
 mod restored;
 mod restores;
@@ -15,6 +16,7 @@ pub(crate) mod tasks;
 use archive::objects::Descriptor;
 use engine::catalog::backup::{BackupConfig, KEEP_DAYS, RestoreJob};
 use engine::partition::maintenance::{Barrier, FROZEN_MANUALLY, Operation};
+use futures_util::future::try_join3;
 use platform::fault::{Restart, SimDisk, SimEntropy};
 
 use self::catalog::{Catalog, FOUNDERS, SOURCE, definition};
@@ -75,8 +77,6 @@ fn back_up_and_restore(run: &Run) -> Result<(), Violation> {
     let mut tasks: Vec<Task<'_>> = vec![
         Box::pin(inject_faults(run)),
         Box::pin(maintain(run)),
-        Box::pin(readers::read(run)),
-        Box::pin(readers::prune(run)),
         Box::pin(catalog.deliver_late_commands()),
     ];
     for (node, disk) in FOUNDERS.into_iter().zip(&disks) {
@@ -107,10 +107,17 @@ fn back_up_and_restore(run: &Run) -> Result<(), Violation> {
 }
 
 async fn restore(run: &Run, catalog: &Catalog<'_>) -> Result<RestoreJob, Violation> {
-    run.pause(3 * FAULT_PHASE / 2).await;
-    let job = restores::operate(run, catalog).await?;
+    let operate = async {
+        run.pause(3 * FAULT_PHASE / 2).await;
+        restores::operate(run, catalog).await
+    };
+    let (job, (), ()) =
+        try_join3(Box::pin(operate), Box::pin(readers::read(run)), Box::pin(readers::prune(run))).await?;
     until(|| run.is_healed().then_some(())).await;
     readers::backup_catches_up(run).await?;
+    if run.random.chance(400) {
+        Box::pin(lost_objects::archive_heals(run)).await?;
+    }
     Ok(job)
 }
 

@@ -20,7 +20,7 @@ use crate::cluster::process::{staged_path, tables_options};
 use crate::cluster::queue::{MS, Micros};
 use crate::violation::Violation;
 
-const CATCH_UP_WITHIN: Micros = 5_000 * MS;
+pub(super) const CATCH_UP_WITHIN: Micros = 5_000 * MS;
 
 /// Why a reader stopped.
 pub(super) enum Stop {
@@ -89,7 +89,11 @@ pub(super) async fn any_cut(run: &Run) -> Result<Cut, Stop> {
     Ok(cuts.swap_remove(usize::try_from(run.random.below(cuts.len() as u64)).unwrap_or(0)))
 }
 
-async fn checked_cut(run: &Run, timeline: &mut Timeline, at: Option<Timestamp>) -> Result<Cut, Stop> {
+pub(super) async fn checked_cut(
+    run: &Run,
+    timeline: &mut Timeline,
+    at: Option<Timestamp>,
+) -> Result<Cut, Stop> {
     let cut = timeline.cut(at).await;
     run.trace(format_args!("cut at {at:?}: {cut:?}"));
     let cut = cut?;
@@ -110,7 +114,7 @@ pub(crate) fn read_table(disk: &Arc<dyn Disk>, path: &Path) -> Result<WorkingSet
     Ok(all_rows(rows.into_iter().map(|(key, value)| (Key::from_bytes(key), value)).collect()))
 }
 
-async fn stage(run: &Run, cut: &Cut) -> Result<(), Stop> {
+pub(super) async fn stage(run: &Run, cut: &Cut) -> Result<(), Stop> {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(run.next_number()));
     let paths: Vec<_> = run.partitions().map(staged_path).collect();
     stage_hub((&run.archive, &cut.points), (&disk, &paths), &Meter::default(), async |_, _| Ok(())).await?;

@@ -25,7 +25,7 @@ enum Write {
 pub(crate) struct Contents {
     random: SimEntropy,
     now: Micros,
-    objects: BTreeMap<String, Bytes>,
+    pub(super) objects: BTreeMap<String, Bytes>,
     /// Writes by arrival time and number. They arrive even if their sender has died.
     in_flight: BTreeMap<(Micros, u64), (String, Write)>,
     /// Whether each write that has arrived took effect.
