@@ -13,7 +13,7 @@ use crate::backup::{instances, run, words};
 use crate::server::Server;
 
 /// Catalogs store absolute URLs. This one is valid wherever the record is unpacked.
-const STORE: &str = "file:///proc/self/cwd/store";
+pub(super) const STORE: &str = "file:///proc/self/cwd/store";
 const BATCHES: [&str; 2] = ["first", "second"];
 /// The released binary's output of `backup list`, newest archive first.
 const LISTING: &str = "listing.json";

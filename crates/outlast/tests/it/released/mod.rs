@@ -8,6 +8,8 @@ mod backup;
 mod cli;
 mod data;
 mod deployment;
+#[cfg(target_os = "linux")]
+mod history;
 mod reference;
 mod workload;
 
