@@ -29,6 +29,7 @@ mod guides;
 mod isolation;
 mod javascript;
 mod links;
+mod model;
 mod namespaces;
 mod open;
 mod operator;

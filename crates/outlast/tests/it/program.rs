@@ -93,6 +93,10 @@ impl Program {
         }
     }
 
+    pub(crate) fn is_running(&mut self) -> bool {
+        self.child.try_wait().expect("our own child can be waited for").is_none()
+    }
+
     /// Waits for the program to exit.
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let began = Instant::now();

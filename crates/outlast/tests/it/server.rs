@@ -186,7 +186,7 @@ fn json(arguments: &[&str], output: &str) -> Value {
     serde_json::from_str(output).unwrap_or_else(|error| panic!("{arguments:?}: {error} in {output}"))
 }
 
-fn endpoints(data: &Path) -> Option<Value> {
+pub(crate) fn endpoints(data: &Path) -> Option<Value> {
     let text = std::fs::read_to_string(data.join("endpoints.json")).ok()?;
     serde_json::from_str(&text).ok()
 }

@@ -8,17 +8,29 @@ use std::time::{Duration, Instant};
 use crate::program::DEADLINE;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(3);
 
 /// Polls until `probe` succeeds, or fails the test with its last error.
 #[track_caller]
-pub(crate) fn until<T>(mut probe: impl FnMut() -> Result<T, String>) -> T {
+pub(crate) fn until<T>(probe: impl FnMut() -> Result<T, String>) -> T {
+    poll(POLL_INTERVAL, probe)
+}
+
+/// Like [`until`], but polls less often the longer it waits.
+#[track_caller]
+pub(crate) fn until_with_backoff<T>(probe: impl FnMut() -> Result<T, String>) -> T {
+    poll(BACKOFF_MAX, probe)
+}
+
+#[track_caller]
+fn poll<T>(interval_max: Duration, mut probe: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
     loop {
         match probe() {
             Ok(found) => return found,
             Err(seen) => assert!(began.elapsed() < DEADLINE, "not in {DEADLINE:?}: {seen}"),
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep((began.elapsed() / 4).clamp(POLL_INTERVAL, interval_max));
     }
 }
 

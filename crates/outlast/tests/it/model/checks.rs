@@ -1,0 +1,180 @@
+//! What must hold after every step, once the store works again.
+//!
+//! An operation that discards writes checks its own plan or receipt before it starts a branch without them.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::client::{is_store_error, is_unavailable, items, text, time};
+use super::history::Ids;
+use super::world::{RivalKind, World};
+use crate::until::until_with_backoff;
+
+/// Enough to reach both partitions almost always.
+const RIVAL_WRITES: usize = 5;
+
+/// A time within a listed range.
+#[derive(Debug, Clone)]
+pub(super) struct Point {
+    archive: String,
+    at: Timestamp,
+    /// Whether it is the first or last time of the range.
+    is_bound: bool,
+}
+
+impl World {
+    pub(super) fn check(&mut self) {
+        self.check_one_writer();
+        let state = self.owner.client().instances("orders");
+        self.history.live().assert_state("the live hub", &state, Timestamp::MAX, Timestamp::MAX);
+        self.check_rpo(&state);
+        self.list_points();
+        let index = self.pick(self.listed.len());
+        if let Some(point) = self.listed.get(index) {
+            self.check_point(point, &state);
+        }
+    }
+
+    /// Each step samples the listed points. The end of a seed checks both bounds of every range.
+    pub(super) fn check_finally(&mut self) {
+        self.note("Final check".to_owned());
+        self.write();
+        let state = self.owner.client().instances("orders");
+        self.listed.iter().filter(|it| it.is_bound).for_each(|point| self.check_point(point, &state));
+        for path in std::fs::read_dir(self.scratch.join("")).unwrap().map(|it| it.unwrap().path()) {
+            let log = std::fs::read_to_string(&path).unwrap_or_default();
+            assert!(!log.contains("panicked"), "{} reports a panic", path.display());
+        }
+    }
+
+    /// A running rival refuses writes once it has read the store, even after a thaw. It is then killed, to save CPU.
+    fn check_one_writer(&mut self) {
+        let is_prompted = self.pick(3) > 0;
+        let Some(rival) = &mut self.rival else { return };
+        if rival.kind == RivalKind::DeadMajority {
+            until_with_backoff(|| match rival.cluster.has_quorum() {
+                true => Err("two writers: the nodes that were declared dead keep running".to_owned()),
+                false => Ok(()),
+            });
+        } else if rival.cluster.has_quorum() {
+            let (client, kind, branch) = (rival.cluster.client(), rival.kind, rival.branch);
+            if !is_prompted {
+                client.wait_for("hubs/orders/backup", &|it| {
+                    items(&it["hubs"][0]["freezes"]).contains(&json!("superseded"))
+                });
+            }
+            // This reads the store, whether it succeeds or not.
+            until_with_backoff(|| match client.task("hubs/orders/backup/create", &Value::Null) {
+                Err(problem) if is_unavailable(&problem) || is_store_error(&problem) => {
+                    Err(problem.to_string())
+                }
+                _ => Ok(()),
+            });
+            drop(client.send("POST hubs/orders/thaw", &Value::Null));
+            for _ in 0..RIVAL_WRITES {
+                assert!(
+                    !self.write_to_rival(),
+                    "two writers: the {kind:?} accepts writes after reading the store"
+                );
+            }
+            if kind == RivalKind::FormerOwner {
+                let (branch, state) = (&self.history.branches[branch], client.instances("orders"));
+                branch.assert_state("the former owner", &state, Timestamp::MAX, Timestamp::MAX);
+            }
+        }
+        self.rival.as_mut().unwrap().cluster.kill();
+    }
+
+    /// The latest restore point has every write that is older than the reported RPO, or than the last `backup create`.
+    fn check_rpo(&mut self, state: &Ids) {
+        let (asked, status) = (Timestamp::now(), self.owner.client().get("hubs/orders/backup"));
+        let live = self.history.live_mut();
+        if let Some(rpo) = status["hubs"][0]["rpo_ms"].as_u64() {
+            live.backed_up = live.backed_up.max(asked - Duration::from_millis(rpo));
+        }
+        if live.backed_up > Timestamp::MIN {
+            self.check_source(&json!({}), state);
+        }
+    }
+
+    /// Collects the bounds of each range and the times of the writes in it. Every created backup must be in a range.
+    fn list_points(&mut self) {
+        let list = self.must("backup list", &|it| it.send("GET hubs/orders/backup/archives", &Value::Null));
+        self.listed.clear();
+        for branch in &self.history.branches {
+            let archives = items(&list["archives"]).iter().filter(|it| it["archive"] == branch.archive);
+            let ranges: Vec<_> = archives
+                .flat_map(|it| items(&it["ranges"]))
+                .map(|it| time(&it["from"])..=time(&it["to"]))
+                .collect();
+            let is_listed = |at: &Timestamp| ranges.iter().any(|range| range.contains(at));
+            for at in &branch.created {
+                assert!(
+                    is_listed(at),
+                    "the backup of {at} in archive {} is not listed: {list}",
+                    branch.archive
+                );
+            }
+            let point = |at, is_bound| Point { archive: branch.archive.clone(), at, is_bound };
+            let writes = branch.writes.values().filter_map(|it| it.acknowledged).filter(is_listed);
+            self.listed.extend(writes.map(|at| point(at, false)));
+            self.listed
+                .extend(ranges.iter().flat_map(|it| [point(*it.start(), true), point(*it.end(), true)]));
+        }
+        for archive in items(&list["archives"]).iter().filter(|it| !items(&it["ranges"]).is_empty()) {
+            self.history.of(text(&archive["archive"]));
+        }
+    }
+
+    /// Selects a point by its time alone, unless another branch may have been live then.
+    pub(super) fn source_of(&self, Point { archive, at, .. }: &Point) -> Value {
+        json!({"at": at.to_string(), "archive": (!self.history.of(archive).live.contains(at)).then_some(archive)})
+    }
+
+    /// Any listed time restores. Where ranges overlap, the archive's id selects the other branch.
+    fn check_point(&self, point: &Point, live: &Ids) {
+        let at = point.at.to_string();
+        let is_shadowed =
+            self.history.branches.iter().any(|it| it.archive != point.archive && it.live.contains(&point.at));
+        if is_shadowed || self.check_source(&json!({"at": at}), live) != point.archive {
+            self.check_source(&json!({"at": at, "archive": point.archive}), live);
+        }
+    }
+
+    /// Reads a point with `backup diff`, which stages it as a restore does but creates no hub. Returns its archive.
+    fn check_source(&self, source: &Value, live: &Ids) -> String {
+        let request = json!({"source": source, "samples": 1000});
+        let task = self
+            .must(&format!("reading the point {source}"), &|it| it.task("hubs/orders/backup/diff", &request));
+        let (diff, mut state) = (&task["result"]["diff"], live.clone());
+        for difference in items(&diff["instances"]["samples"]) {
+            match difference["before"].is_null() {
+                true => state.remove(text(&difference["id"])),
+                false => state.insert(text(&difference["id"]).to_owned()),
+            };
+        }
+        self.check_restored(source, &diff["point"], &state);
+        text(&diff["point"]["archive"]).to_owned()
+    }
+
+    /// Checks that `source` resolved to the right branch, and that `state` is the model's state at that point.
+    pub(super) fn check_restored(&self, source: &Value, point: &Value, state: &Ids) {
+        let (branch, what) = (self.history.of(text(&point["archive"])), format!("the point {source}"));
+        let retreat = Duration::from_millis(point["retreat_ms"].as_u64().unwrap());
+        let (expected, complete, end) = if source["at"].is_null() {
+            (Some(self.history.live()), branch.backed_up.max(time(&point["at"]) - retreat), Timestamp::MAX)
+        } else {
+            let at = time(&source["at"]);
+            let named = source["archive"].as_str().map(|it| self.history.of(it));
+            (named.or(self.history.branches.iter().find(|it| it.live.contains(&at))), at - retreat, at)
+        };
+        assert_eq!(
+            expected.unwrap_or(branch).archive,
+            branch.archive,
+            "{what} resolves to the wrong archive"
+        );
+        branch.assert_state(&what, state, complete, end);
+    }
+}

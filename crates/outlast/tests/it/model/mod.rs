@@ -1,0 +1,78 @@
+//! Model-based test of backup, restore and recovery: seeded operations on real clusters that share a faulty store.
+//!
+//! `plan` turns a seed into steps. `operations`, `restores` and `recoveries` run them on a `world`, and `checks` compares
+//! the result with `history`, the model. `docs/contributing/testing.md` lists the `MODEL_*` variables.
+
+mod checks;
+mod client;
+mod history;
+mod nodes;
+mod operations;
+mod plan;
+mod recoveries;
+mod restores;
+mod store;
+mod world;
+
+use std::sync::Mutex;
+
+use self::plan::Plan;
+use self::world::World;
+
+const GATE_SEEDS: &str = "0..4";
+const JOBS_DEFAULT: usize = 4;
+
+/// Parses a list such as `3,10..20`.
+fn parse_seeds(text: &str) -> Vec<u64> {
+    let number = |text: &str| text.parse::<u64>().expect("MODEL_SEEDS is a list such as 3,10..20");
+    let ranges = text.split(',').map(|part| match part.split_once("..") {
+        Some((first, end)) => number(first)..number(end),
+        None => number(part)..number(part) + 1,
+    });
+    ranges.flatten().collect()
+}
+
+/// Returns why the seed failed.
+fn run_seed(seed: u64) -> Option<String> {
+    let run = move || {
+        let plan = Plan::generate(seed);
+        let mut world = World::start(seed, plan.topology);
+        for step in plan.steps {
+            world.run(step);
+            world.check();
+        }
+        world.check_finally();
+    };
+    let panic = std::thread::Builder::new().name(format!("seed {seed}")).spawn(run).unwrap().join().err()?;
+    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    Some(text.unwrap_or("it panicked").replace('\n', " "))
+}
+
+#[test]
+fn seeded_operations_agree_with_the_model() {
+    let seeds = parse_seeds(&std::env::var("MODEL_SEEDS").unwrap_or_else(|_| GATE_SEEDS.to_owned()));
+    let jobs =
+        std::env::var("MODEL_JOBS").map_or(JOBS_DEFAULT, |it| it.parse().expect("MODEL_JOBS is a number"));
+    assert!(jobs > 0 && !seeds.is_empty(), "MODEL_JOBS or MODEL_SEEDS selects nothing");
+    let (waiting, failures) = (Mutex::new(seeds.iter()), Mutex::new(Vec::new()));
+    let next = || waiting.lock().unwrap().next().copied();
+    std::thread::scope(|scope| {
+        for _ in 0..jobs {
+            scope.spawn(|| {
+                while let Some(seed) = next() {
+                    let failure = run_seed(seed);
+                    eprintln!("seed {seed} {}", if failure.is_some() { "FAILED" } else { "passed" });
+                    failures.lock().unwrap().extend(failure.map(|why| format!("seed {seed}: {why:.500}")));
+                }
+            });
+        }
+    });
+    let failures = failures.into_inner().unwrap();
+    assert!(
+        failures.is_empty(),
+        "{} of {} seeds failed:\n{}",
+        failures.len(),
+        seeds.len(),
+        failures.join("\n")
+    );
+}

@@ -1,0 +1,161 @@
+//! Writes, backups, replays, and the faults that need no restore or recovery.
+
+use std::process::Command;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::client::{Client, Reply, is_unavailable, items, text, time};
+use super::history::{Ids, Write};
+use super::plan::Topology;
+use super::store::URL;
+use super::world::{Rival, RivalKind, World};
+use crate::program::Program;
+
+const START: &str = "POST hubs/orders/instances";
+
+/// Accepts the status with which a request is refused if an earlier, unconfirmed attempt took effect.
+fn call_once(client: &Client, request: &str, body: &Value, repeated: u16) -> Reply {
+    match client.send(request, body) {
+        Err(problem) if is_unavailable(&problem) => {
+            client.call(request, body).or_else(|it| if it["status"] == repeated { Ok(it) } else { Err(it) })
+        }
+        reply => reply,
+    }
+}
+
+impl World {
+    pub(super) fn create_hub(&mut self) {
+        let mut hub = json!({"name": "orders", "partitions": 2, "one_domain_is_fine": true});
+        if self.topology == Topology::SingleCopy || self.owner.nodes.len() == 1 {
+            hub["replicas"] = json!(1);
+        }
+        self.must("hub create", &|it| call_once(it, "POST hubs", &hub, 409));
+        self.must("backup enable", &|it| it.send("PUT hubs/orders/backup", &json!({"to": URL})));
+        self.history.branch(Ids::new());
+    }
+
+    pub(super) fn remove_hub(&self, hub: &str) {
+        self.must("hub delete", &|it| call_once(it, &format!("DELETE hubs/{hub}"), &Value::Null, 410));
+        let request = format!("DELETE hubs/{hub}?final=true&confirm={hub}");
+        self.must("hub delete --final", &|it| call_once(it, &request, &Value::Null, 404));
+    }
+
+    pub(super) fn recreate(&mut self) {
+        self.history.may_lack_log = true;
+        self.remove_hub("orders");
+        self.create_hub();
+    }
+
+    /// The owner must accept writes whatever the store does.
+    pub(super) fn write(&mut self) {
+        let (client, mut written) = (self.owner.client(), Vec::new());
+        for _ in 0..=self.pick(3) {
+            let (id, sent) = (self.new_name("w"), Timestamp::now());
+            let reply = call_once(&client, START, &json!({"name": "order", "id": id}), 409);
+            reply.unwrap_or_else(|problem| panic!("the owner refuses a write: {problem}"));
+            self.history
+                .live_mut()
+                .writes
+                .insert(id.clone(), Write { sent, acknowledged: Some(Timestamp::now()) });
+            written.push(id);
+        }
+        self.note(format!("  wrote {}", written.join(" ")));
+    }
+
+    /// Returns whether the rival acknowledged a write.
+    pub(super) fn write_to_rival(&mut self) -> bool {
+        let (id, sent) = (self.new_name("r"), Timestamp::now());
+        let rival = self.rival.as_ref().unwrap();
+        let reply = rival.cluster.client().send(START, &json!({"name": "order", "id": id}));
+        // The writes of a copy fork its archive.
+        let acknowledged = (reply.is_ok() && rival.kind != RivalKind::DiskCopy).then(Timestamp::now);
+        if reply.as_ref().err().is_none_or(is_unavailable) {
+            self.history.branches[rival.branch].writes.insert(id, Write { sent, acknowledged });
+        }
+        reply.is_ok()
+    }
+
+    pub(super) fn back_up(&mut self, query: &str) {
+        let (began, path) = (Timestamp::now(), format!("hubs/orders/backup/create{query}"));
+        let task = self.must("backup create", &|it| it.task(&path, &Value::Null));
+        let point = &task["result"]["point"];
+        let archive = text(&point["archive"]);
+        if self.history.live().archive.is_empty() && self.history.find(archive).is_none() {
+            self.history.live_mut().archive = archive.to_owned();
+        }
+        let live = self.history.live_mut();
+        assert_eq!(live.archive, archive, "each branch has one archive of its own");
+        live.backed_up = began;
+        live.created.push(time(&point["at"]));
+    }
+
+    /// A replay brings back all that the last restore or recovery discarded, or reports that it is incomplete.
+    pub(super) fn replay(&mut self) {
+        let (sent, before) = (Timestamp::now(), self.history.live().acknowledged());
+        let task = self.must("backup replay", &|it| it.task("hubs/orders/backup/replay", &json!({})));
+        let (receipt, state) = (&task["result"]["replay"], self.owner.client().instances("orders"));
+        if receipt["complete"] == false {
+            let has_cause =
+                self.history.may_lack_log || self.fault.is_some() || self.topology != Topology::Standalone;
+            assert!(has_cause, "a replay is incomplete although the store has every log: {receipt}");
+        } else {
+            let missing = &self.history.rolled_back - &state;
+            assert!(missing.is_empty(), "a complete replay left out {missing:?}: {receipt}");
+        }
+        for command in items(&receipt["commands"]) {
+            let id = text(&command["id"]);
+            assert!(
+                self.history.branches.iter().any(|it| it.writes.contains_key(id)),
+                "{id} was never written"
+            );
+            let is_confirmed = ["applied", "present"].contains(&text(&command["outcome"]));
+            assert!(!is_confirmed || state.contains(id), "the hub lacks a replayed write: {command}");
+            if !before.contains(id) && (is_confirmed || command["outcome"] == "unknown") {
+                let write = Write { sent, acknowledged: state.contains(id).then(Timestamp::now) };
+                self.history.live_mut().writes.insert(id.to_owned(), write);
+            }
+        }
+        self.note(format!("  replayed {:?}, complete: {}", &state - &before, receipt["complete"]));
+    }
+
+    /// Neither the status nor the list may count on the lost object, and the next backup must repair the archive.
+    pub(super) fn lose_object(&mut self) {
+        self.end_fault();
+        let count = self.history.branches.len();
+        let index = self.pick(2 * count).min(count - 1);
+        let folder = ["/log/", "/log/", "/snapshots/", "/pages/"][self.pick(4)];
+        let mut keys = self.store.keys();
+        keys.retain(|key| key.contains(&self.history.branches[index].archive) && key.contains(folder));
+        let Some(key) = keys.get(self.pick(keys.len())) else { return };
+        self.store.lose(key);
+        self.note(format!("  lost {key}"));
+        self.history.may_lack_log = true;
+        self.history.branches[index].backed_up = Timestamp::MIN;
+        self.history.branches[index].created.clear();
+        self.check();
+        self.back_up("");
+    }
+
+    pub(super) fn crash(&mut self) {
+        self.owner.kill();
+        let cluster = self.new_cluster();
+        let paths = [&self.owner, &cluster].map(|it| self.scratch.join(&it.nodes[0].name));
+        Program::start(Command::new("cp").arg("-Rp").args(paths)).succeeded();
+        let branch = self.history.branches.len() - 1;
+        self.disk_copy = Some(Rival { cluster, kind: RivalKind::DiskCopy, branch });
+        self.owner.start();
+    }
+
+    /// The rival may accept writes until it has read the store.
+    pub(super) fn return_rival(&mut self) {
+        self.history.may_lack_log = true;
+        let rival = self.rival.as_mut().unwrap();
+        self.store.set_fault_of(&rival.cluster.name, self.fault);
+        rival.cluster.start();
+        if rival.kind != RivalKind::DeadMajority {
+            let is_accepted = self.write_to_rival();
+            self.note(format!("  it accepted a write: {is_accepted}"));
+        }
+    }
+}

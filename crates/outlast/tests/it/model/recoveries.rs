@@ -1,0 +1,157 @@
+//! The loss of nodes, and recoveries of partitions and of the cluster.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::client::{items, text, time};
+use super::history::Ids;
+use super::plan::Topology;
+use super::store::Fault;
+use super::world::{Rival, RivalKind, World};
+use crate::until::until_with_backoff;
+
+const INSTANCES: &str = "hubs/orders/instances?limit=1000";
+
+impl World {
+    /// Waits until the partitions have the voters that the topology promises, and returns them.
+    fn settled_partitions(&self) -> Value {
+        let is_settled = |partition: &Value| {
+            let (replicas, voters) = (items(&partition["replicas"]), items(&partition["voters"]));
+            let votes = |name: &str| {
+                replicas
+                    .iter()
+                    .any(|it| it["node_name"] == name && it["lag"] == 0 && voters.contains(&it["replica"]))
+            };
+            match self.topology {
+                Topology::Replicated => {
+                    self.owner.nodes.iter().all(|it| it.process.is_none() || votes(&it.name))
+                }
+                Topology::SingleCopy | Topology::Standalone => replicas.len() == 1 && voters.len() == 1,
+            }
+        };
+        let client = self.owner.client();
+        if self.owner.nodes.iter().all(|it| it.process.is_some()) {
+            client.wait_for("cluster/plan", &|plan| items(&plan["moves"]).is_empty());
+        }
+        client.wait_for("hubs/orders/partitions", &|it| items(&it["partitions"]).iter().all(is_settled))["partitions"].take()
+    }
+
+    fn kill_node(&mut self, index: usize) {
+        self.owner.nodes[index].process = None;
+        self.note(format!("  killed {}", self.owner.nodes[index].name));
+    }
+
+    pub(super) fn lose_node(&mut self) {
+        self.settled_partitions();
+        let index = self.pick(3);
+        self.kill_node(index);
+    }
+
+    pub(super) fn recover_partitions(&mut self) {
+        let (partitions, before) = (self.settled_partitions(), self.owner.client().get(INSTANCES));
+        let holder = |partition: usize| text(&partitions[partition]["replicas"][0]["node_name"]);
+        let victim = holder(self.pick(2));
+        self.kill_node(self.owner.nodes.iter().position(|it| it.name == victim).unwrap());
+        let (lost, client) = (Vec::from_iter((0..2).filter(|it| holder(*it) == victim)), self.owner.client());
+        // It is refused until the other nodes have noticed the loss.
+        until_with_backoff(|| {
+            if items(&client.get("recoveries")["recoveries"]).iter().any(is_running) {
+                return Ok(());
+            }
+            let mut request = json!({"partitions": lost, "accept_single_copy": true});
+            let plan =
+                client.send("POST hubs/orders/recovery-plans", &request).map_err(|it| it.to_string())?;
+            request["plan"] = plan["plan"].clone();
+            client.send("POST hubs/orders/recoveries", &request).map(drop).map_err(|it| it.to_string())
+        });
+        self.decide(&before["instances"]);
+    }
+
+    /// Prefers a survivor that was down, and has therefore missed writes and perhaps whole branches.
+    pub(super) fn recover_cluster(&mut self) {
+        let stale = self.owner.nodes.iter().position(|it| it.process.is_none());
+        let index = stale.filter(|_| self.pick(4) > 0).unwrap_or_else(|| self.pick(3));
+        if Some(index) != stale {
+            self.settled_partitions();
+        }
+        let before = self.owner.client().get(INSTANCES);
+        self.owner.kill();
+        let (survivor, mut cluster) = (self.owner.nodes.remove(index), self.new_cluster());
+        let name = survivor.name.clone();
+        cluster.nodes = std::mem::replace(&mut self.owner.nodes, vec![survivor]);
+        let dead = format!("{},{}", cluster.nodes[0].name, cluster.nodes[1].name);
+        self.rival =
+            Some(Rival { cluster, kind: RivalKind::DeadMajority, branch: self.history.branches.len() - 1 });
+        self.note(format!("  {name} survives"));
+        let plan =
+            format!("cluster recover plan --data {name} --dead {dead} --accept-single-copy --out plan.json");
+        if self.owner.offline(&plan).is_err() {
+            self.end_fault();
+            self.owner.offline(&plan).unwrap();
+        }
+        self.owner.offline(&format!("cluster recover apply --data {name} --plan plan.json --yes")).unwrap();
+        self.owner.start();
+        self.decide(&before["instances"]);
+    }
+
+    /// Checks the receipt of the hub's running recovery. Then it keeps what survived, or restores the latest backup.
+    fn decide(&mut self, before: &Value) {
+        self.history.may_lack_log = true;
+        let client = self.owner.client();
+        let newest = |list: &Value| {
+            let mut jobs = items(&list["recoveries"]).iter();
+            jobs.rfind(|it| it["hub"] == "orders" && time(&it["started_at"]) > self.history.live().live.end)
+                .cloned()
+        };
+        let is_staged = |job: Value| job["stage"] == "awaiting_decision" || job["stage"] == "done";
+        let job = newest(&client.wait_for("recoveries", &|it| newest(it).is_some_and(is_staged))).unwrap();
+        // A receipt can name what the store knows only while the store answers.
+        self.store.set_fault(self.fault.filter(|it| *it != Fault::Outage));
+        let path = format!("recoveries/{}", job["id"]);
+        let (receipt, state) = (client.get(&path), client.instances("orders"));
+        self.check_receipt(&receipt, before, &state);
+        let decision = if self.pick(3) == 0 && is_running(&receipt) { "restore" } else { "keep" };
+        self.note(format!("  data loss is {}; {decision}", receipt["data_loss"]));
+        let request = json!({"decision": decision, "accept_single_copy": true});
+        self.must("recovery decide", &|client| match client.get(&path) {
+            job if is_running(&job) && job["decision"].is_null() => {
+                client.send(&format!("POST {path}/decision"), &request)
+            }
+            job => Ok(job),
+        });
+        if decision == "restore" {
+            let (_, state) = self.replace_from(&json!({}));
+            self.thaw(state);
+        } else {
+            self.history.branch(state);
+        }
+        client.wait_for(&path, &|it| !is_running(it));
+    }
+
+    /// Every missing write is in the receipt's interval for its partition, or in a newer archive that the receipt names.
+    fn check_receipt(&self, receipt: &Value, before: &Value, state: &Ids) {
+        let (live, survived) = (self.history.live(), self.history.of(text(&receipt["archive"])));
+        let is_complete = survived.archive == live.archive && self.fault != Some(Fault::Outage);
+        let backed_up = if is_complete { survived.backed_up } else { Timestamp::MIN };
+        survived.assert_state("the recovered hub", state, backed_up, Timestamp::MAX);
+        if survived.archive != live.archive {
+            let is_named = receipt["missed"].to_string().contains(&live.archive);
+            return assert!(is_named, "the receipt omits the newer archive {}: {receipt}", live.archive);
+        }
+        for id in &live.acknowledged() - state {
+            let (write, instance) =
+                (live.writes[&id], items(before).iter().find(|it| it["id"] == id).unwrap());
+            let is_reported = items(&receipt["partitions"]).iter().any(|it| {
+                it["partition"] == instance["partition"]
+                    && it["data_loss"] != "impossible"
+                    && Some(time(&it["lost_from"])) <= write.acknowledged
+                    && write.sent <= time(&it["lost_until"])
+            });
+            assert!(is_reported, "the receipt omits the loss of {id}, {write:?}: {receipt}");
+        }
+    }
+}
+
+fn is_running(recovery: &Value) -> bool {
+    recovery["stage"] != "done" && recovery["stage"] != "superseded"
+}

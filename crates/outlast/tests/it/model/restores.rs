@@ -1,0 +1,133 @@
+//! Restores of the hub within a cluster, and from one cluster to another.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::client::{Client, Reply, ids, items, text};
+use super::history::Ids;
+use super::nodes::Cluster;
+use super::store::{Fault, URL};
+use super::world::{Rival, RivalKind, World};
+
+const THAW: &str = "POST hubs/orders/thaw?accept_single_copy=true&attest_source_dead=true";
+const SOURCE_MAY_RUN: &str = "OL-6030";
+
+/// Plans a restore of one hub, runs it, and returns that hub's plan.
+fn restore(client: &Client, kind: &str, request: &Value) -> Reply {
+    let task = client.task(&format!("restore-plans/{kind}"), request)?;
+    let plan = &task["result"]["plan"];
+    let hub = items(&plan["hubs"]).first().ok_or_else(|| plan.clone())?;
+    let started = client.call("POST restores", &json!({"plan": task["id"]}))?;
+    let path = format!("restores/{}", started["restores"][0]["id"]);
+    let receipt = client.wait_for(&path, &|it| it["state"] == "done" || it["state"] == "failed");
+    if receipt["state"] == "done" { Ok(hub.clone()) } else { Err(receipt["error"].clone()) }
+}
+
+impl World {
+    /// Runs a restore and checks the result. Returns the plan and the restored instances.
+    fn restore(&mut self, kind: &str, request: &Value, source: &Value) -> (Value, Ids) {
+        self.note(format!("  {} restores {request}", self.owner.name));
+        let plan = self.must("the restore", &|it| restore(it, kind, request));
+        let state = self.owner.client().instances(text(&plan["hub"]));
+        self.check_restored(source, &plan["point"], &state);
+        (plan, state)
+    }
+
+    pub(super) fn replace_from(&mut self, source: &Value) -> (Value, Ids) {
+        self.restore("hubs", &json!({"hubs": [{"hub": "orders", "replace": true}], "source": source}), source)
+    }
+
+    /// A listed point, or sometimes the latest one.
+    fn pick_source(&mut self) -> Value {
+        let index = self.pick(self.listed.len() * 5 / 4 + 1);
+        self.listed.get(index).map_or_else(|| json!({}), |point| self.source_of(point))
+    }
+
+    /// Thaws a restored hub, which starts a branch.
+    pub(super) fn thaw(&mut self, state: Ids) {
+        self.must("hub thaw", &|client| match client.send(THAW, &Value::Null) {
+            Err(problem) if problem["code"] == SOURCE_MAY_RUN => {
+                client.send(&format!("{THAW}&force=true"), &Value::Null)
+            }
+            reply => reply,
+        });
+        self.history.branch(state);
+        self.note(format!("  rolled back {:?}", self.history.rolled_back));
+    }
+
+    pub(super) fn replace(&mut self) {
+        self.history.may_lack_log |= self.fault.is_some_and(|it| it != Fault::LostReplies);
+        let source = self.pick_source();
+        let (plan, state) = self.replace_from(&source);
+        self.thaw(state);
+        let (preview, lost) = (&plan["preview"], &self.history.rolled_back);
+        let changes = &preview["instances"];
+        let is_reported = match changes["added"].as_u64() {
+            Some(count) => count >= lost.len() as u64,
+            None => !items(&preview["incomplete"]).is_empty(),
+        };
+        assert!(is_reported, "the preview understates the loss of {lost:?}: {:?}", ids(&changes["samples"]));
+    }
+
+    pub(super) fn restore_copy(&mut self) {
+        let (source, name) = (self.pick_source(), self.new_name("copy"));
+        let request =
+            json!({"hubs": [{"hub": "orders", "new_name": name}], "source": source, "no_preview": true});
+        self.restore("hubs", &request, &source);
+        self.remove_hub(&name);
+    }
+
+    /// Makes `cluster` the owner, and the owner its rival.
+    fn move_to(&mut self, cluster: Cluster) {
+        let cluster = std::mem::replace(&mut self.owner, cluster);
+        self.rival =
+            Some(Rival { cluster, kind: RivalKind::FormerOwner, branch: self.history.branches.len() - 1 });
+        self.history.may_lack_log = true;
+        self.owner.start();
+    }
+
+    /// Restores into a new cluster. Sometimes the operator then chooses another point before the thaw.
+    fn restore_elsewhere(&mut self) -> Ids {
+        let (cluster, mut source) = (self.new_cluster(), self.pick_source());
+        self.move_to(cluster);
+        // `cluster restore` cannot name an archive.
+        if self.pick(2) == 0 || !source["archive"].is_null() {
+            source = json!({});
+        }
+        let (_, state) = self.restore("cluster", &json!({"from": URL, "at": source["at"]}), &source);
+        let source = self.pick_source();
+        if self.pick(3) == 0 { self.replace_from(&source).1 } else { state }
+    }
+
+    pub(super) fn restore_cluster(&mut self) {
+        self.owner.kill();
+        let state = self.restore_elsewhere();
+        self.thaw(state);
+    }
+
+    /// The source accepts a write after the restore. If it has uploaded that, the thaw must need `force`.
+    pub(super) fn take_over(&mut self) {
+        let source = self.owner.client();
+        self.store.set_fault_of(&self.owner.name, self.fault);
+        let state = self.restore_elsewhere();
+        let (is_written, began) = (self.write_to_rival(), Timestamp::now());
+        if is_written
+            && self.fault.is_none()
+            && source.task("hubs/orders/backup/create", &Value::Null).is_ok()
+        {
+            self.history.live_mut().backed_up = began;
+            let reply = self.owner.client().call(THAW, &Value::Null);
+            let is_refused = reply.as_ref().is_err_and(|it| it["code"] == SOURCE_MAY_RUN);
+            assert!(is_refused, "a thaw must stop if the source has uploaded since the restore: {reply:?}");
+        }
+        self.thaw(state);
+        self.write_to_rival();
+    }
+
+    pub(super) fn fail_back(&mut self) {
+        let former = self.rival.take().unwrap();
+        self.move_to(former.cluster);
+        let (_, state) = self.replace_from(&json!({}));
+        self.thaw(state);
+    }
+}

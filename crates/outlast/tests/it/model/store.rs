@@ -1,0 +1,167 @@
+//! An S3 bucket in memory that fails on request. It identifies a cluster by its access key.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+pub(super) const URL: &str = "s3://bucket";
+/// Ends a fault of all clusters, because an operation may wait for the store. No check depends on the duration.
+const FAULT_DURATION: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// Every request fails.
+    Outage,
+    /// Writes are denied.
+    ReadOnly,
+    /// The first write of each object takes effect, but reports an error.
+    LostReplies,
+}
+
+enum Scope {
+    AllUntil(Instant),
+    /// Requests whose head contains this text.
+    Credential(String),
+}
+
+#[derive(Default)]
+struct Bucket {
+    objects: BTreeMap<String, Vec<u8>>,
+    fault: Option<(Fault, Scope)>,
+    is_closed: bool,
+}
+
+pub(super) struct Store {
+    pub(super) address: SocketAddr,
+    bucket: Arc<Mutex<Bucket>>,
+}
+
+impl Store {
+    pub(super) fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let store = Self { address: listener.local_addr().unwrap(), bucket: Arc::default() };
+        let bucket = Arc::clone(&store.bucket);
+        std::thread::spawn(move || {
+            for stream in listener.incoming().take_while(|_| !bucket.lock().unwrap().is_closed).flatten() {
+                let bucket = Arc::clone(&bucket);
+                std::thread::spawn(move || serve(&stream, &bucket));
+            }
+        });
+        store
+    }
+
+    /// Sets or ends a fault of all clusters.
+    pub(super) fn set_fault(&self, fault: Option<Fault>) {
+        self.bucket.lock().unwrap().fault =
+            fault.map(|it| (it, Scope::AllUntil(Instant::now() + FAULT_DURATION)));
+    }
+
+    /// Replaces the fault by one that affects only this cluster, and does not end by itself.
+    pub(super) fn set_fault_of(&self, cluster: &str, fault: Option<Fault>) {
+        self.bucket.lock().unwrap().fault =
+            fault.map(|it| (it, Scope::Credential(format!("Credential={cluster}/"))));
+    }
+
+    pub(super) fn keys(&self) -> Vec<String> {
+        self.bucket.lock().unwrap().objects.keys().cloned().collect()
+    }
+
+    pub(super) fn lose(&self, key: &str) {
+        self.bucket.lock().unwrap().objects.remove(key);
+    }
+
+    /// Writes the objects as a directory store.
+    pub(super) fn save(&self, directory: &Path) -> std::io::Result<()> {
+        for (key, content) in &self.bucket.lock().unwrap().objects {
+            let path = directory.join(key);
+            std::fs::create_dir_all(path.parent().unwrap())?;
+            std::fs::write(path, content)?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        self.bucket.lock().unwrap().is_closed = true;
+        // Wakes the listener's thread.
+        drop(TcpStream::connect(self.address));
+    }
+}
+
+/// Answers requests until the connection closes.
+fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
+    let mut reader = BufReader::new(stream);
+    loop {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            reader.read_line(&mut head).ok().filter(|count| *count > 0)?;
+        }
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let mut body = vec![0; length.unwrap_or(0)];
+        reader.read_exact(&mut body).ok()?;
+        let (status, body) = bucket.lock().unwrap().respond(&head, body);
+        let mut response = format!(
+            "HTTP/1.1 {status} \r\nETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nContent-Length: {}\r\n\r\n",
+            body.len()
+        )
+        .into_bytes();
+        if !head.starts_with("HEAD") {
+            response.extend(body);
+        }
+        stream.write_all(&response).ok()?;
+    }
+}
+
+impl Bucket {
+    fn respond(&mut self, head: &str, body: Vec<u8>) -> (u16, Vec<u8>) {
+        let mut words = head.split(' ');
+        let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let key = path.strip_prefix("/bucket/").unwrap_or_default();
+        let fault = self.fault.as_ref().filter(|(_, scope)| match scope {
+            Scope::AllUntil(end) => Instant::now() < *end,
+            Scope::Credential(text) => head.contains(text.as_str()),
+        });
+        let status = match (method, fault.map(|it| it.0)) {
+            (_, Some(Fault::Outage)) => 503,
+            ("GET", _) if key.is_empty() => return (200, self.list(query).into_bytes()),
+            ("GET" | "HEAD", _) => {
+                return self.objects.get(key).map_or((404, Vec::new()), |it| (200, it.clone()));
+            }
+            (_, Some(Fault::ReadOnly)) => 403,
+            ("PUT", _) if head.contains("if-none-match: *") && self.objects.contains_key(key) => 412,
+            ("PUT", fault) => match (self.objects.insert(key.to_owned(), body), fault) {
+                (None, Some(Fault::LostReplies)) => 500,
+                _ => 200,
+            },
+            ("DELETE", _) => self.objects.remove(key).map_or(404, |_| 204),
+            ("POST", _) => return (200, self.delete_many(&String::from_utf8_lossy(&body)).into_bytes()),
+            _ => 501,
+        };
+        (status, Vec::new())
+    }
+
+    fn list(&self, query: &str) -> String {
+        let query = query.replace("%2F", "/");
+        let [prefix, after] = ["prefix=", "start-after="]
+            .map(|name| query.split('&').find_map(|pair| pair.strip_prefix(name)).unwrap_or_default());
+        let objects = self.objects.range(prefix.to_owned()..).take_while(|(key, _)| key.starts_with(prefix));
+        let entries = objects.filter(|(key, _)| key.as_str() > after).map(|(key, content)| {
+            let time = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
+            format!("<Contents><Key>{key}</Key><Size>{}</Size>{time}</Contents>", content.len())
+        });
+        format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(entries))
+    }
+
+    fn delete_many(&mut self, request: &str) -> String {
+        let keys: BTreeSet<&str> =
+            request.split("<Key>").skip(1).filter_map(|it| it.split('<').next()).collect();
+        self.objects.retain(|key, _| !keys.contains(key.as_str()));
+        let entries = keys.iter().map(|key| format!("<Deleted><Key>{key}</Key></Deleted>"));
+        format!("<DeleteResult>{}</DeleteResult>", String::from_iter(entries))
+    }
+}
