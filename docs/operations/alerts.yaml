@@ -140,6 +140,13 @@ groups:
         annotations:
           summary: "{{ $value }} work items ({{ $labels.kind }}) in task hub {{ $labels.hub }} have no worker for their name and version"
           next: "outlast status; outlast explain OL-3005"
+      - alert: OutlastInstancesHeld
+        expr: max by (hub) (outlast_instances_held) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} instances in task hub {{ $labels.hub }} are held: the deployed code does not match their history"
+          next: "outlast instance list --status held --hub {{ $labels.hub }}; outlast explain OL-3040"
       - alert: OutlastInstancesStuck
         expr: max by (hub) (outlast_instances_stuck) > 0
         labels: { severity: warning }

@@ -8,6 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::client::operations;
 use crate::json::{lenient, whole_number, wire_names};
 use crate::keyword::keywords;
+use crate::limits::OnNondeterminism;
 use crate::{AsOf, HubOwnership, LockSummary, Status};
 
 operations! {
@@ -77,6 +78,12 @@ pub struct Hub {
     /// Instance counts by status. Absent if the hub is not open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<BTreeMap<Status, u64>>,
+    /// What happens to an instance whose code does not match its history.
+    #[serde(default)]
+    pub on_nondeterminism: OnNondeterminism,
+    /// Number of instances that are held until a worker has matching code.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held: Option<u64>,
     /// Number of stuck instances, whose next turn no worker can run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stuck: Option<u64>,
@@ -250,6 +257,9 @@ pub struct NewHub {
     /// Whether the hub fails over when the owner site has no workers. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follow_workers: Option<bool>,
+    /// What happens to an instance whose code does not match its history. Defaults to `hold` from cluster version 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_nondeterminism: Option<OnNondeterminism>,
 }
 
 /// Placement constraints of a task hub. A domain is a path such as `/region/zone` and includes its

@@ -29,7 +29,7 @@ operations! {
     /// Suspends an instance.
     fn suspend_instance(hub: &str, id: &str) -> Done =
         POST "/api/v1/hubs/{hub}/instances/{id}/suspend", body: Reason;
-    /// Resumes a suspended or stuck instance.
+    /// Resumes a suspended or stuck instance, or retries a held one now.
     fn resume_instance(hub: &str, id: &str) -> Done =
         POST "/api/v1/hubs/{hub}/instances/{id}/resume", body: Reason;
     /// Restarts a finished instance with the same ID, name, version, input and tags.
@@ -257,6 +257,8 @@ pub enum WaitingKind {
     Resume,
     /// An operator must fix the cause and resume the instance.
     Stuck,
+    /// A worker whose code matches the history. The turn is retried automatically.
+    Held,
     /// A worker to run the next turn.
     Worker,
     /// Activities, timers, events or sub-orchestrations.
@@ -270,6 +272,7 @@ wire_names!(WaitingKind {
     Schedule: "schedule",
     Resume: "resume",
     Stuck: "stuck",
+    Held: "held",
     Worker: "worker",
     Tasks: "tasks",
     Unknown: "unknown"
@@ -409,7 +412,8 @@ pub struct AsOf {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct InstanceQuery {
-    /// Comma-separated statuses. `stuck` selects instances that no worker can run.
+    /// Comma-separated statuses. `stuck` selects instances that no worker can run, and `held` those whose code
+    /// does not match their history.
     #[param(example = "running,failed", pattern = "^([a-z]+(,[a-z]+)*)?$")]
     pub status: Option<String>,
     /// Instance ID prefix.

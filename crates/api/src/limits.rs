@@ -27,6 +27,9 @@ pub struct HubLimits {
     pub max_work_item: Option<String>,
     /// Policy for a start with the ID of a finished instance.
     pub id_reuse_policy: IdReusePolicy,
+    /// What happens to an instance whose code does not match its history.
+    #[serde(default)]
+    pub on_nondeterminism: OnNondeterminism,
 }
 
 /// What happens when a gRPC client, an entity or a parent starts an orchestration with a finished instance's ID.
@@ -42,6 +45,31 @@ pub enum IdReusePolicy {
 }
 
 keywords!(IdReusePolicy { Inherit: "inherit", Reject: "reject", ReplaceFinished: "replace_finished" });
+
+/// What happens to an instance whose code does not match its history.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum OnNondeterminism {
+    /// The turn is discarded and retried until a worker has matching code.
+    Hold,
+    /// The instance fails.
+    #[default]
+    Fail,
+}
+
+keywords!(OnNondeterminism { Hold: "hold", Fail: "fail" });
+
+impl OnNondeterminism {
+    /// The policy of a hub that holds instances, or does not.
+    pub fn of(holds: bool) -> Self {
+        if holds { Self::Hold } else { Self::Fail }
+    }
+
+    /// Whether this is [`Self::Hold`].
+    pub fn holds(self) -> bool {
+        self == Self::Hold
+    }
+}
 
 /// Cluster-wide limits on all versions of an activity.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
@@ -80,6 +108,9 @@ pub struct LimitChange {
     /// Policy for a start with the ID of a finished instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id_reuse_policy: Option<IdReusePolicy>,
+    /// What happens to an instance whose code does not match its history. `fail` also fails held instances.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_nondeterminism: Option<OnNondeterminism>,
     /// First remove the activity's limits or, without an activity, the work item limit.
     #[serde(default)]
     pub clear: bool,

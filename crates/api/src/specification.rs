@@ -10,7 +10,7 @@ use crate::json::whole_number;
 use crate::keyword::keywords;
 use crate::{
     BackupSpec, HubFailBack, HubMode, HubOtherApps, HubOwnership, HubPlacement, HubSurvive, HubWorkerGrant,
-    IdReusePolicy, NodeCapacity, ServiceSpec,
+    IdReusePolicy, NodeCapacity, OnNondeterminism, ServiceSpec,
 };
 
 operations! {
@@ -86,6 +86,9 @@ pub struct HubSpec {
     /// What a start with the ID of a finished instance does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id_reuse_policy: Option<IdReusePolicy>,
+    /// What happens to an instance whose code does not match its history. A new hub defaults to `hold`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_nondeterminism: Option<OnNondeterminism>,
 }
 
 /// The desired recovery policy. Omitted fields are unchanged.

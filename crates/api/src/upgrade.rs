@@ -65,7 +65,7 @@ pub struct UpgradePolicy {
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
     pub max_failed: Option<u32>,
-    /// Orchestration instances that may become stuck. Default 0.
+    /// Instances and entities that may become held or stuck. Default 0.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
     pub max_stuck: Option<u32>,

@@ -39,6 +39,9 @@ pub const AGE_FROM_THE_START: &str = "age-from-the-start";
 /// Continue-as-new loses track of the execution's children.
 pub const EARLIER_CHILDREN_FORGOTTEN: &str = "earlier-children-forgotten";
 
+/// A held turn removes its events from the inbox.
+pub const HELD_TURN_CONSUMES_EVENTS: &str = "held-turn-consumes-events";
+
 /// A second result for the same entity batch is applied.
 pub const BATCH_APPLIED_TWICE: &str = "batch-applied-twice";
 /// Unprocessed operations of a batch are queued behind later ones.
@@ -147,6 +150,7 @@ pub const ALL: &[&str] = &[
     RECURSION_STOPS_AT_CHILDREN,
     AGE_FROM_THE_START,
     EARLIER_CHILDREN_FORGOTTEN,
+    HELD_TURN_CONSUMES_EVENTS,
     BATCH_APPLIED_TWICE,
     MAILBOX_REORDERED,
     REPLY_TO_OLD_EXECUTION,

@@ -71,6 +71,8 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
         owner: None,
         workers: Vec::new(),
         instances,
+        on_nondeterminism: api::OnNondeterminism::of(view.limits.holds),
+        held: None,
         stuck: None,
         stuck_entities: None,
         locks: LockSummary::Unknown,

@@ -47,6 +47,8 @@ pub enum StatusFilter {
     Of(Status),
     /// Instances that no worker can run. They keep their previous status.
     Stuck,
+    /// Instances whose code does not match their history. They keep their status too.
+    Held,
 }
 
 /// Prints the bare status. Cursors hash this text and must stay valid on older nodes.
@@ -54,6 +56,7 @@ impl fmt::Debug for StatusFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Of(status) => fmt::Debug::fmt(status, f),
+            Self::Held => f.write_str("Held"),
             Self::Stuck => f.write_str("Stuck"),
         }
     }
@@ -62,10 +65,18 @@ impl fmt::Debug for StatusFilter {
 impl StatusFilter {
     /// The query value for [`Self::Stuck`].
     pub const STUCK: &str = "stuck";
+    /// The query value for [`Self::Held`].
+    pub const HELD: &str = "held";
 
     /// Parses a query value.
     pub fn parse(word: &str) -> Option<Self> {
-        if api::is_keyword(word, Self::STUCK) { Some(Self::Stuck) } else { word.parse().ok().map(Self::Of) }
+        if api::is_keyword(word, Self::STUCK) {
+            Some(Self::Stuck)
+        } else if api::is_keyword(word, Self::HELD) {
+            Some(Self::Held)
+        } else {
+            word.parse().ok().map(Self::Of)
+        }
     }
 }
 
@@ -74,7 +85,7 @@ impl Filter {
     pub fn shown(&self) -> Vec<Status> {
         let shown = self.statuses.iter().flat_map(|wanted| match wanted {
             StatusFilter::Of(status) => vec![*status],
-            StatusFilter::Stuck => vec![Status::Pending, Status::Running],
+            StatusFilter::Stuck | StatusFilter::Held => vec![Status::Pending, Status::Running],
         });
         shown.collect()
     }
@@ -91,23 +102,27 @@ impl Filter {
 
     /// The search for these instances. With an action, only for those to which it applies.
     pub(super) fn search(&self, action: Option<api::BulkAction>) -> Search {
-        let is_wanted = |name, is_stuck| {
-            let status = super::convert::status(name);
-            self.includes(status, is_stuck) && action.is_none_or(|action| action.applies_to(status, is_stuck))
+        let select = |blocked: StatusFilter| {
+            Search::by_status(|name, is_blocked| {
+                let status = super::convert::status(name);
+                self.includes(status, is_blocked.then_some(blocked))
+                    && action.is_none_or(|action| action.applies_to(status, is_blocked))
+            })
         };
         Search {
             prefix: self.prefix.clone(),
             created: Period::new(self.created_from, self.created_before),
             attributes: self.attributes.clone(),
-            ..Search::by_status(is_wanted)
+            held_statuses: select(StatusFilter::Held).held_statuses,
+            ..select(StatusFilter::Stuck)
         }
     }
 
-    /// Whether an instance matches the status filter.
-    pub fn includes(&self, status: Status, is_stuck: bool) -> bool {
+    /// Whether an instance matches the status filter. `blocked` is set if it is stuck or held.
+    pub fn includes(&self, status: Status, blocked: Option<StatusFilter>) -> bool {
         let is = |wanted: &StatusFilter| match wanted {
             StatusFilter::Of(wanted) => *wanted == status,
-            StatusFilter::Stuck => is_stuck,
+            StatusFilter::Stuck | StatusFilter::Held => blocked == Some(*wanted),
         };
         self.statuses.is_empty() || self.statuses.iter().any(is)
     }
@@ -134,10 +149,13 @@ mod tests {
         };
         let stuck = filter(&["stuck"]);
         assert_eq!(stuck.shown(), [Status::Pending, Status::Running]);
-        assert!(stuck.includes(Status::Running, true) && !stuck.includes(Status::Running, false));
+        assert!(
+            stuck.includes(Status::Running, Some(StatusFilter::Stuck))
+                && !stuck.includes(Status::Running, None)
+        );
         let either = filter(&["stuck", "failed"]);
-        assert!(either.includes(Status::Failed, false) && !either.includes(Status::Pending, false));
-        assert!(filter(&[]).includes(Status::Pending, false) && filter(&[]).shown().is_empty());
+        assert!(either.includes(Status::Failed, None) && !either.includes(Status::Pending, None));
+        assert!(filter(&[]).includes(Status::Pending, None) && filter(&[]).shown().is_empty());
         assert_eq!(StatusFilter::parse("sticky"), None);
     }
 }

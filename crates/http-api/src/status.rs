@@ -10,8 +10,8 @@ use operations::admin::diagnosis::findings;
 use operations::admin::locks;
 use operations::admin::warnings::{
     catalog_unavailable, clock_wrong, degraded, ending, not_serving, of_locks, of_others, of_ownership,
-    of_queue, of_refused, of_work, one_domain, recovering_warning, removed, silent, slow, stuck,
-    stuck_entities, unknown_hubs, warning, without_backup,
+    of_queue, of_refused, of_work, one_domain, recovering_warning, removed, silent, slow, unknown_hubs,
+    warning, without_backup,
 };
 use partition::messages::Unavailable;
 use peers::fail_fast;
@@ -119,12 +119,11 @@ impl NodeApi {
         standing.extend(self.node.get().into_iter().flat_map(|node| node.tasks().conditions()));
         let standing =
             standing.into_iter().chain(ending).map(|standing| warning(standing.code, standing.detail));
-        let stuck = hubs.iter().filter_map(stuck).chain(hubs.iter().filter_map(stuck_entities));
-        let stuck = stuck.chain(hubs.iter().flat_map(of_locks));
+        let locks = hubs.iter().flat_map(of_locks);
         // Read once, so that readiness and the warning agree.
         let (is_ready, unserved) = (self.is_ready(), self.node().ok().and_then(|node| not_serving(node)));
         let ready = is_ready && unserved.is_none() && !self.has_halted();
-        let warnings = standing.chain(work).chain(stuck).chain(unserved).chain(silent);
+        let warnings = standing.chain(work).chain(locks).chain(unserved).chain(silent);
         let warnings: Vec<Warning> = warnings.collect();
         let mut status = NodeStatus {
             schema: SCHEMA,

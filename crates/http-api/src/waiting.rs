@@ -19,6 +19,9 @@ pub(super) fn waiting_for(view: &InstanceView, statuses: &[ItemStatus]) -> Optio
         }
         Waiting::Start(at) => (WaitingKind::Schedule, format!("its start at {}", time(*at)), None),
         Waiting::Resume { reason } => (WaitingKind::Resume, held("a resume request", reason), None),
+        Waiting::Held { reason } => {
+            (WaitingKind::Held, format!("matching code (held): {reason}"), Some(codes::INSTANCE_HELD.id))
+        }
         Waiting::Stuck { reason } => (WaitingKind::Stuck, reason.clone(), Some(codes::INSTANCE_STUCK.id)),
         Waiting::Tasks(open) => {
             let own = tasks(open);

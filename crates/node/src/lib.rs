@@ -55,7 +55,7 @@ use self::catalog::CatalogClient;
 use self::cluster::node_lease::Leasing;
 use self::cluster::{PeerHandler, Place};
 pub use self::hub::Hub;
-pub use self::hubs::{FirstLease, HUB_DEFAULT, HubError};
+pub use self::hubs::{HUB_DEFAULT, HubError, HubOptions};
 pub use crate::hub::completions::SmallResult;
 pub use crate::hubs::tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
 pub use crate::lifecycle::start::code_of_system;

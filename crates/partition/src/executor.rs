@@ -289,6 +289,7 @@ impl EffectExecutor {
             (Perform::TerminationForced(instance), Some(_)) => {
                 self.warn(&codes::TERMINATION_FORCED, &instance)
             }
+            (Perform::InstanceHeld(id, reason), Some(_)) => self.warn_held(id.as_str(), &reason),
             (Perform::StartDropped(id), Some(_)) => self.warn(&codes::START_DROPPED, id.as_str()),
             (Perform::FeedGrew(by), Some(hub)) => {
                 wake(&hub.feeds, self.partition, (by == Growth::Letters).into())
@@ -372,6 +373,11 @@ impl EffectExecutor {
     fn warn(&self, of: &codes::Code, instance: &str) {
         let (code, hub, partition) = (of.id, self.replica_handle.hub.0, self.partition.0);
         tracing::warn!(code, hub, partition, instance, "{}", of.title);
+    }
+
+    fn warn_held(&self, instance: &str, reason: &str) {
+        let (code, hub) = (&codes::INSTANCE_HELD, self.replica_handle.hub.0);
+        tracing::warn!(code = code.id, hub, instance, reason, "{}", code.title);
     }
 
     /// The gauge of local replicas with this condition.

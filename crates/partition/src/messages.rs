@@ -356,6 +356,8 @@ pub enum Perform {
     BatchEnded(EntityId, Ended),
     /// A turn's completion was applied.
     TurnEnded(InstanceId, Ended),
+    /// Logs why an instance is now held.
+    InstanceHeld(InstanceId, String),
     /// An activity's completion was applied.
     ActivityEnded(ActivityKey, Ended),
     /// Send part of a large payload to a partition of the same hub, ahead of the messages that reference it.

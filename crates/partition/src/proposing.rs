@@ -142,9 +142,9 @@ impl Partition {
             Effect::Reply(reply) => Some(reply),
             _ => None,
         });
-        outputs
-            .perform
-            .extend(answers.into_iter().zip(replies).filter_map(|(work, reply)| ended(work, reply)));
+        outputs.perform.extend(
+            answers.into_iter().zip(replies).filter_map(|(work, reply)| ended(work, reply, &applied.effects)),
+        );
         if let Some(owner) = raised {
             self.on_raised(owner, &applied.effects, outputs);
         }
@@ -222,6 +222,11 @@ impl Partition {
                 // The matcher treats this like an accepted result.
                 Effect::WithdrawTurn { instance } => {
                     outputs.perform.push(Perform::TurnEnded(instance, Ended::Accepted));
+                }
+                Effect::HoldTurn { instance, first_reason } => {
+                    if let Some(reason) = first_reason {
+                        leader.hold(index, AwaitingCommit::Perform(Perform::InstanceHeld(instance, reason)));
+                    }
                 }
                 Effect::WithdrawActivity { activity } => {
                     let ended = Perform::ActivityEnded(activity, Ended::Accepted);
@@ -325,10 +330,12 @@ pub(super) fn refuse(tickets: &[Option<Ticket>], why: &Unavailable, outputs: &mu
 
 /// The outcome of a worker's result, reported before its effects. `None` if its payloads must be
 /// uploaded again, after which it is resubmitted.
-fn ended(work: Work, reply: &Reply) -> Option<Perform> {
+fn ended(work: Work, reply: &Reply, effects: &Effects) -> Option<Perform> {
+    let holds = |effect: &Effect| matches!((effect, &work), (Effect::HoldTurn { instance: held, .. }, Work::Turn { instance }) if held == instance);
     let ended = match reply {
         Reply::Refused(Refusal::PayloadMissing) => return None,
         Reply::Done => Ended::Accepted,
+        Reply::Unchanged if effects.iter().any(holds) => Ended::Held,
         // `Unchanged` is a duplicate of an accepted result. The current delivery may be the next turn.
         _ => Ended::Refused,
     };

@@ -31,6 +31,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const UNMOVED: &[(&str, &str)] = &[
     ("outlast_build_info", "says what runs, and that does not change"),
     ("outlast_up_since_timestamp_seconds", "set once, at the start"),
+    ("outlast_instances_held", "needs a bad deployment: `outlast/tests/sdk/python/holding.py`"),
     ("outlast_instances_stuck", "this run's worker can take all: `http-api/src/routes/node.rs`"),
     ("outlast_entities_stuck", "as above: below one gets stuck"),
     ("outlast_entity_locks_troubled", "lost or restored data: `server/src/node_tests/locks.rs`"),

@@ -48,6 +48,7 @@ pub const PARTITIONS: &[&str] = &[
     "activity ran ahead of its turn",
     "activity ran whose turn was lost",
     "turn that takes only some of its events",
+    "turn held",
     "client call delivered twice",
     "call that cannot be told from its repetition",
     "scheduled start",

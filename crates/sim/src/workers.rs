@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use engine::event::HistoryEvent;
+use engine::event::{Action, ActionKind, CompleteOrchestration, FailureDetails, HistoryEvent};
 use engine::id::{Epoch, PartitionId};
+use engine::partition::StatusName;
 use engine::partition::command::{
-    ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn, TokenEpoch,
+    ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn, HOLDING_SINCE, ReplayCheck, TokenEpoch,
 };
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{ActivityTask, Turn};
@@ -28,6 +29,7 @@ enum Done {
     Turn { instance: String, execution: String, turn: u64, epoch: Epoch },
     Activity { key: ActivityKey, mark: String },
     Batch { entity: String, epoch: Epoch },
+    Mismatch,
 }
 
 /// The state of all simulated workers.
@@ -136,7 +138,7 @@ impl World {
         if turn.turn == 1 && program::went_on_with_events(&events) {
             self.marks.reach("continue-as-new with events waiting");
         }
-        let command = CompleteOrchestrationTurn {
+        let mut command = CompleteOrchestrationTurn {
             instance: instance.to_owned(),
             execution: execution.to_owned(),
             epoch: token(epoch),
@@ -149,6 +151,10 @@ impl World {
             trace: None,
             ..CompleteOrchestrationTurn::default()
         };
+        if self.has_bad_release() && turn.turn > 1 && self.workers.random.chance(200) {
+            report_mismatch(&mut command);
+            return Ok((Done::Mismatch, Command::CompleteOrchestrationTurn(command)));
+        }
         let done = Done::Turn {
             instance: instance.to_owned(),
             execution: execution.to_owned(),
@@ -156,6 +162,11 @@ impl World {
             epoch,
         };
         Ok((done, Command::CompleteOrchestrationTurn(command)))
+    }
+
+    /// In some runs, a share of the workers has incompatible code until the faults end.
+    fn has_bad_release(&self) -> bool {
+        self.setup.seed % 19 == 15 && !self.healed && self.setup.first_edition().edition() >= HOLDING_SINCE
     }
 
     fn reach_what_is_in(&mut self, events: &[HistoryEvent]) {
@@ -202,9 +213,25 @@ impl World {
             }
             Some(Done::Activity { key, mark }) => self.checkers.results.on_activity(&key, &mark),
             Some(Done::Batch { entity, epoch }) => self.checkers.results.on_owner(&entity, epoch, taken),
+            Some(Done::Mismatch) => {
+                require(false, "MismatchesAreHeld", || format!("item {item} was accepted"))
+            }
             None => Ok(()),
         }
     }
+}
+
+/// Adds an SDK's non-determinism failure to a turn's actions.
+fn report_mismatch(turn: &mut CompleteOrchestrationTurn) {
+    let failure = "the history has another step".to_owned();
+    let end = CompleteOrchestration {
+        orchestration_status: StatusName::Failed.wire(),
+        failure_details: Some(FailureDetails::new("NonDeterminism", failure.clone())),
+        ..CompleteOrchestration::default()
+    };
+    turn.actions.insert(0, Action { id: 0, kind: Some(ActionKind::CompleteOrchestration(end)) });
+    turn.check =
+        Some(Box::new(ReplayCheck { reported: Some(failure.clone()), failure, ..ReplayCheck::default() }));
 }
 
 pub(crate) fn token(epoch: Epoch) -> TokenEpoch {

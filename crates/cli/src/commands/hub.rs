@@ -61,7 +61,7 @@ pub(crate) enum Hub {
         #[command(flatten)]
         placing: Placing,
     },
-    /// Show or change the activity limits, work item size limit and ID reuse policy of a task hub
+    /// Show or change the activity limits, work item size limit, and ID reuse and non-determinism policies of a task hub
     Limit(Limit),
     /// Restore task hubs from their backup to a point in time. They start frozen
     Restore(RestoreHubs),
@@ -125,6 +125,9 @@ pub(crate) struct Create {
     /// Fail over when the owner site has no workers. Turn it off for workers that scale to zero [default: on]
     #[arg(long, value_name = "MODE")]
     follow_workers: Option<super::lease::Switch>,
+    /// Hold or fail an instance whose code does not match its history [default: hold]
+    #[arg(long, value_name = "POLICY", value_parser = choice::<api::OnNondeterminism>(&["hold", "fail"]))]
+    on_nondeterminism: Option<api::OnNondeterminism>,
     #[command(flatten)]
     domains: Domains,
 }
@@ -141,6 +144,7 @@ impl Create {
             replicas_min: self.replicas_min,
             one_domain_is_fine: self.accept_one_domain,
             app: self.app,
+            on_nondeterminism: self.on_nondeterminism,
             follow_workers: self.follow_workers.map(bool::from),
             placement: (self.domains != Domains::default()).then(|| self.domains.body()),
         }
@@ -217,9 +221,11 @@ pub(crate) const COLUMNS: &[Column<api::Hub>] = &[
     wide("SURVIVE", |hub, _| cell::plain(&hub.survive)),
     wide("REPLICAS", |hub, _| cell::plain(&hub.replicas)),
     wide("PLACEMENT", |hub, _| placement(hub)),
+    wide("ON NONDETERMINISM", |hub, _| hub.on_nondeterminism.to_string()),
     wide("BACKUP", |hub, _| cell::plain(&hub.backup)),
     column("PENDING", |hub, _| count(hub, api::Status::Pending)),
     column("RUNNING", |hub, _| count(hub, api::Status::Running)),
+    wide("HELD", |hub, _| cell::plain(&hub.held)),
     column("SUSPENDED", |hub, _| count(hub, api::Status::Suspended)),
     column("COMPLETED", |hub, _| count(hub, api::Status::Completed)),
     column("FAILED", |hub, _| count(hub, api::Status::Failed)),

@@ -31,6 +31,9 @@ pub(crate) struct Limit {
     /// Starts with the ID of a finished instance: reject, replace_finished, or inherit the node setting
     #[arg(long, value_name = "POLICY", conflicts_with = "activity", value_parser = crate::args::choice::<api::IdReusePolicy>(&["reject", "replace_finished", "inherit"]))]
     id_reuse_policy: Option<api::IdReusePolicy>,
+    /// Hold or fail an instance whose code does not match its history. Changing to fail also fails held instances
+    #[arg(long, value_name = "POLICY", conflicts_with = "activity", value_parser = crate::args::choice::<api::OnNondeterminism>(&["hold", "fail"]))]
+    on_nondeterminism: Option<api::OnNondeterminism>,
     /// First remove the activity's limits or, without --activity, the work item limit
     #[arg(long)]
     clear: bool,
@@ -46,8 +49,17 @@ const COLUMNS: &[Column<api::ActivityLimit>] = &[
 
 impl Limit {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, activity, max_concurrent, rate, timeout, max_work_item, id_reuse_policy, clear } =
-            self;
+        let Self {
+            name,
+            activity,
+            max_concurrent,
+            rate,
+            timeout,
+            max_work_item,
+            id_reuse_policy,
+            on_nondeterminism,
+            clear,
+        } = self;
         let change = api::LimitChange {
             activity,
             max_concurrent,
@@ -55,6 +67,7 @@ impl Limit {
             timeout,
             max_work_item,
             id_reuse_policy,
+            on_nondeterminism,
             clear,
         };
         let is_query = change == api::LimitChange::default();
@@ -68,6 +81,7 @@ impl Limit {
             api::IdReusePolicy::Reject => "ID reuse policy: reject",
             api::IdReusePolicy::ReplaceFinished => "ID reuse policy: replace_finished",
         });
+        global.hint(&format!("on non-determinism: {}", limits.on_nondeterminism));
         Ok(Exit::Done)
     }
 }

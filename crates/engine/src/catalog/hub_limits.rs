@@ -26,6 +26,9 @@ pub struct HubLimits {
     /// Overrides `hubs.id_reuse_policy`.
     #[prost(enumeration = "IdReuse", tag = "200")]
     pub id_reuse: i32,
+    /// Non-determinism holds an instance instead of failing it. From edition 6.
+    #[prost(bool, tag = "201")]
+    pub holds: bool,
 }
 
 /// A hub's policy for a start with the id of a finished instance.
@@ -93,6 +96,9 @@ pub struct SetLimits {
     /// See [`HubLimits::id_reuse`]. `clear` does not affect it.
     #[prost(enumeration = "IdReuse", optional, tag = "200")]
     pub id_reuse: Option<i32>,
+    /// See [`HubLimits::holds`]. `clear` does not affect it.
+    #[prost(bool, optional, tag = "201")]
+    pub holds: Option<bool>,
 }
 
 impl HubLimits {
@@ -112,6 +118,7 @@ impl HubLimits {
         }
         next.item_bytes_max = command.item_bytes_max.or(next.item_bytes_max);
         next.id_reuse = command.id_reuse.unwrap_or(next.id_reuse);
+        next.holds = command.holds.unwrap_or(next.holds);
         next.version += u64::from(next != *self);
         (next.activities.len() <= LIMITED_ACTIVITIES_MAX).then_some(next)
     }
@@ -150,8 +157,10 @@ impl SetLimits {
             activity.and_then(|it| it.timeout_ms).map(|millis| format!("timeout {millis}ms")),
             self.item_bytes_max.map(|bytes| format!("max-work-item {bytes}B")),
             self.id_reuse.map(|_| format!("id-reuse-policy {id_reuse}")),
+            self.holds.map(|holds| format!("on-nondeterminism {}", if holds { "hold" } else { "fail" })),
         ];
         let operation = match self.id_reuse.map(|_| self.id_reuse()) {
+            None if self.holds.is_some() => AdminOp::SetHolding,
             None => AdminOp::SetLimits,
             Some(IdReuse::Inherit | IdReuse::Reject) => AdminOp::SetIdReuse,
             Some(IdReuse::ReplaceFinished) => AdminOp::ReplaceFinished,

@@ -22,6 +22,7 @@ use crate::partition::import::ImportInstance;
 use crate::partition::maintenance::Maintain;
 pub use crate::partition::message::*;
 pub use crate::partition::payloads::StorePayload;
+pub use crate::partition::replay_check::{HOLDING_SINCE, ReplayCheck};
 pub use crate::partition::request::RequestId;
 use crate::partition::schedules::command::{ChangeSchedule, FireSchedule, PutSchedule};
 pub use crate::partition::singletons::HoldSingleton;
@@ -389,6 +390,9 @@ pub struct CompleteOrchestrationTurn {
     /// Recorded in the turn's `OrchestratorStarted`. From edition 5.
     #[prost(message, optional, boxed, tag = "201")]
     pub version: Option<Box<CodeVersion>>,
+    /// From edition 6.
+    #[prost(message, optional, boxed, tag = "202")]
+    pub check: Option<Box<ReplayCheck>>,
 }
 
 /// Turn results that share an entry. Each is applied or refused as if it were alone, in this order.

@@ -51,6 +51,13 @@ pub enum Effect {
         /// The instance id.
         instance: InstanceId,
     },
+    /// A turn's result was discarded, and the turn is to be retried after a backoff: [`Durability::Proposed`].
+    HoldTurn {
+        /// The instance id.
+        instance: InstanceId,
+        /// The reason, unless the instance was held already.
+        first_reason: Option<String>,
+    },
     /// Withdraws an activity whose execution has ended: [`Durability::Committed`], so that it follows the offer.
     WithdrawActivity {
         /// Identifies the scheduled activity.
@@ -122,6 +129,7 @@ impl Effect {
             Self::OfferTurn { .. }
             | Self::OfferBatch { .. }
             | Self::WithdrawTurn { .. }
+            | Self::HoldTurn { .. }
             | Self::WakeAt(_)
             | Self::AwaitTermination { .. }
             | Self::FollowUp(_) => Durability::Proposed,

@@ -224,6 +224,7 @@ fn counts_match_instances(all: &Everything) -> Option<Violation> {
     let mut counts = CountsRow::default();
     for instance in all.instances() {
         *counts.of(instance.status().shown()) += 1;
+        counts.held += u64::from(instance.row.hold.is_some() && instance.has_turn());
         counts.stuck += u64::from(matches!(instance.status(), Status::Stuck(_)));
     }
     let found = (counts, all.entities().map(|entity| u64::from(entity.row.stuck.is_some())).sum::<u64>());

@@ -26,7 +26,7 @@ impl InstanceView {
     /// Size of the fields that may be long in a listing: reason and tags.
     pub fn listed_bytes(&self) -> usize {
         let reason = match &self.waiting {
-            Waiting::Resume { reason } | Waiting::Stuck { reason } => reason.len(),
+            Waiting::Resume { reason } | Waiting::Stuck { reason } | Waiting::Held { reason } => reason.len(),
             Waiting::Nothing | Waiting::Start(_) | Waiting::Worker | Waiting::Tasks(_) => 0,
         };
         reason + self.tags.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()

@@ -19,6 +19,7 @@ mod outstanding;
 mod payloads;
 pub mod purges;
 pub mod relations;
+mod replay_check;
 mod request;
 mod rerun;
 pub mod schedules;

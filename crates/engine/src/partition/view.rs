@@ -192,6 +192,8 @@ pub struct Counts {
     pub by_status: BTreeMap<StatusName, u64>,
     /// Instances that no worker can run, also counted by status.
     pub stuck: u64,
+    /// Instances whose code does not match their history, also counted by status.
+    pub held: u64,
     /// Entities that no worker can run.
     pub stuck_entities: u64,
     /// Whether any entity is locked.
@@ -607,6 +609,7 @@ pub fn counts(rows: &WorkingSet) -> Result<Counts, Needs> {
     Ok(Counts {
         by_status,
         stuck: counts.stuck,
+        held: counts.held,
         stuck_entities: meta.stuck_entities,
         has_locks: !locked.is_empty(),
     })

@@ -28,6 +28,11 @@ pub enum Waiting {
         /// The cause and remedy.
         reason: String,
     },
+    /// A worker whose code matches its history.
+    Held {
+        /// The mismatch and the worker that had it.
+        reason: String,
+    },
     /// Its own tasks, or an external event where there are none.
     Tasks(OpenTasks),
 }
@@ -50,6 +55,9 @@ pub struct OpenTasks {
 impl Waiting {
     pub(crate) fn of(instance: &Instance) -> Self {
         let row = &instance.row;
+        if let Some(reason) = &row.hold {
+            return Self::Held { reason: reason.as_str().to_owned() };
+        }
         match instance.status() {
             Status::Completed(_) | Status::Failed(_) | Status::Terminated(_) => Self::Nothing,
             Status::Suspended(held) => Self::Resume { reason: held.reason.clone() },

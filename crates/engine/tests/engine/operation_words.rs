@@ -56,6 +56,7 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
             item_bytes_max: line.optional("bytes"),
             clear: line.value("clear") == "yes",
             id_reuse: line.optional("reuse"),
+            holds: line.optional("holds"),
         }),
         "recovery-policy" => {
             let handler = line

@@ -92,6 +92,7 @@ impl World {
                     assert!(open.is_none(), "{activity:?} is open and was withdrawn");
                 }
                 Effect::Reply(_)
+                | Effect::HoldTurn { .. }
                 | Effect::Send { .. }
                 | Effect::Acknowledge { .. }
                 | Effect::InstanceChanged { .. }
@@ -483,6 +484,7 @@ impl World {
             }
             Effect::OfferTurn { .. }
             | Effect::WithdrawTurn { .. }
+            | Effect::HoldTurn { .. }
             | Effect::WithdrawActivity { .. }
             | Effect::Reply(_)
             | Effect::Acknowledge { .. }

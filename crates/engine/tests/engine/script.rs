@@ -157,6 +157,7 @@ impl Script {
             Effect::OfferTurn { .. }
             | Effect::OfferBatch { .. }
             | Effect::WithdrawTurn { .. }
+            | Effect::HoldTurn { .. }
             | Effect::WithdrawActivity { .. }
             | Effect::Reply(_)
             | Effect::Send { .. }
@@ -290,6 +291,7 @@ impl Script {
             version: words
                 .get("patch")
                 .map(|patch| Box::new(engine::event::CodeVersion { patches: vec![patch], name: None })),
+            check: words::replay_check(words),
         })
     }
 

@@ -81,6 +81,16 @@ pub(crate) fn failure(text: &str) -> FailureDetails {
     details
 }
 
+/// `worker=NAME`, with `reported=TEXT` or `end=ID`.
+pub(crate) fn replay_check(words: &Words) -> Option<Box<command::ReplayCheck>> {
+    Some(Box::new(command::ReplayCheck {
+        worker: words.get("worker")?,
+        failure: words.get("reported").unwrap_or_default(),
+        reported: words.get("reported"),
+        end: words.get("end").map(|id| id.parse().unwrap()),
+    }))
+}
+
 fn complete(status: i32, words: &Words) -> ActionKind {
     let raised = |name: String| HistoryEvent {
         event_id: -1,
@@ -243,6 +253,9 @@ pub(crate) fn effect(effect: &Effect) -> String {
             format!("offer activity {} of {}, {name} {version}", key(activity), activity.instance)
                 .trim_end()
                 .to_owned()
+        }
+        Effect::HoldTurn { instance, first_reason } => {
+            format!("hold turn of {instance}: {}", first_reason.as_deref().unwrap_or("again"))
         }
         Effect::WithdrawTurn { instance } => format!("withdraw turn of {instance}"),
         Effect::WithdrawActivity { activity } => {

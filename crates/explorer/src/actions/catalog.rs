@@ -66,7 +66,7 @@ pub(super) const ACTIONS: &[Action] = &[
     Action {
         verb: "instance resume",
         label: "Resume",
-        effect: "Continues a suspended or stuck orchestration.",
+        effect: "Continues a suspended or stuck orchestration, or retries a held one now.",
         is_destructive: false,
         fields: &[HUB, INSTANCE, REASON],
         call: |hub, form| Ok(api::resume_instance(hub, form.get("id"), &reason(form)).into()),

@@ -20,7 +20,9 @@ fn request(ctx: &Context<'_>, dry_run: bool) -> Result<BulkRequest> {
 fn scope(action: BulkAction) -> &'static str {
     match action {
         BulkAction::Suspend => "Suspends the matching instances that are pending or running.",
-        BulkAction::Resume => "Resumes the matching instances that are suspended or stuck.",
+        BulkAction::Resume => {
+            "Resumes the matching instances that are suspended or stuck, and retries held ones."
+        }
         BulkAction::Terminate => "Ends the unfinished matches and all of their sub-orchestrations.",
         BulkAction::Rewind => "Runs the failed steps of the failed matches again.",
         BulkAction::Restart => "Deletes the histories of the finished matches and runs every step again.",

@@ -56,7 +56,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         }
         (CommandLine::new("instance show").argument(id).option("hub", &ctx.hub))
     };
-    let is_stuck = instance.waiting_for.as_ref().is_some_and(|it| it.kind == WaitingKind::Stuck);
+    let is_stuck = instance
+        .waiting_for
+        .as_ref()
+        .is_some_and(|it| matches!(it.kind, WaitingKind::Stuck | WaitingKind::Held));
     let buttons = html! {
         @if !instance.status.is_final() { (actions::button(ctx, "instance raise", id)) }
         @for action in BulkAction::ALL {

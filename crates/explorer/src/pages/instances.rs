@@ -81,6 +81,7 @@ fn status_tabs(ctx: &Context<'_>, hub: Option<&Hub>) -> Markup {
             (tab("", hub.and_then(|hub| overview::instances(hub, &Status::ALL))))
             @for it in Status::ALL { (tab(it.as_str(), hub.and_then(|hub| overview::instances(hub, &[it])))) }
             (tab("stuck", hub.and_then(|hub| hub.stuck)))
+            (tab("held", hub.and_then(|hub| hub.held)))
         }
     }
 }

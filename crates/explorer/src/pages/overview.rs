@@ -197,6 +197,9 @@ fn hub_table(
                     a href=(link("instances", "pending,running")) {
                         (count(&[Status::Pending, Status::Running]))
                     }
+                    @if let Some(held) = hub.and_then(|hub| hub.held).filter(|held| *held > 0) {
+                        " " a.badge.bad href=(link("instances", "held")) { (number(held)) " held" }
+                    }
                     @if let Some(stuck) = hub.and_then(|hub| hub.stuck).filter(|stuck| *stuck > 0) {
                         " " a.badge.bad href=(link("instances", "stuck")) { (number(stuck)) " stuck" }
                     }

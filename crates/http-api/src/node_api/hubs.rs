@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api::{NewHub, Status};
+use api::{NewHub, OnNondeterminism, Status};
 use engine::catalog::{self, HubView, Lease, Mode, Survive};
 use node::catalog::layout::{Layout, ReplicasWanted};
 use node::{Hub, HubError};
@@ -46,9 +46,11 @@ impl NodeApi {
     pub(crate) fn create_hub(&self, new: NewHub, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
             let app = new.app.clone().unwrap_or_default();
-            let lease = node::FirstLease { app, follow_workers: new.follow_workers };
+            let limits =
+                self.node()?.first_limits(new.on_nondeterminism.map(OnNondeterminism::holds)).await?;
+            let options = node::HubOptions { app, follow_workers: new.follow_workers, limits };
             let created =
-                self.node()?.create_leased_hub(&new.name, self.with_defaults(&new), lease, &by).await;
+                self.node()?.create_leased_hub(&new.name, self.with_defaults(&new), options, &by).await;
             created?;
             self.shown(&new.name).await.map_err(Problem::after_change)
         })
@@ -58,7 +60,14 @@ impl NodeApi {
     pub(crate) fn new_hub(&self, new: NewHub, layout: Layout) -> Answer<'_, catalog::CreateHub> {
         Box::pin(async move {
             let (divided, wanted) = self.with_defaults(&new);
-            self.node()?.new_hub(&new.name, divided, (wanted, &layout)).await.map_err(|it| from_hub(&it))
+            let hub = self
+                .node()?
+                .new_hub(&new.name, divided, (wanted, &layout))
+                .await
+                .map_err(|it| from_hub(&it))?;
+            let limits =
+                self.node()?.first_limits(new.on_nondeterminism.map(OnNondeterminism::holds)).await?;
+            Ok(catalog::CreateHub { limits, ..hub })
         })
     }
 
@@ -128,10 +137,11 @@ impl NodeApi {
 /// A hub with its instance counts by status, stuck work, and whether locks are held.
 async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
     let mut sums: BTreeMap<Status, u64> = Status::ALL.into_iter().map(|status| (status, 0)).collect();
-    let (mut stuck, mut stuck_entities, mut has_locks) = (0, 0, false);
+    let (mut held, mut stuck, mut stuck_entities, mut has_locks) = (0, 0, 0, false);
     let asked = hub.partitions_shown().into_iter().map(|partition| hub.counts(partition));
     let (all, freezes) = tokio::join!(biased; futures_util::future::try_join_all(asked), freezes(hub));
     for counts in all? {
+        held += counts.held;
         stuck += counts.stuck;
         stuck_entities += counts.stuck_entities;
         has_locks |= counts.has_locks;
@@ -140,7 +150,7 @@ async fn counted(hub: &Hub, view: &HubView) -> Result<api::Hub, Unavailable> {
         }
     }
     let (stuck, stuck_entities, locks) = (Some(stuck), Some(stuck_entities), locks::unchecked(has_locks));
-    Ok(api::Hub { freezes, stuck, stuck_entities, locks, ..convert::hub(view, Some(sums)) })
+    Ok(api::Hub { freezes, held: Some(held), stuck, stuck_entities, locks, ..convert::hub(view, Some(sums)) })
 }
 
 /// The freeze reasons of the partitions that respond.

@@ -94,7 +94,7 @@ async fn suspend(
     done(&app, path, command).await
 }
 
-/// Resumes a suspended or stuck instance.
+/// Resumes a suspended or stuck instance, or retries a held one now.
 #[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/resume",
     tag = "instances", operation_id = "resumeInstance",

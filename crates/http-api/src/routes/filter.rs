@@ -80,8 +80,11 @@ fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem
 
 fn parse_status(word: &str) -> Result<StatusFilter, Problem> {
     StatusFilter::parse(word).ok_or_else(|| {
-        let words: Vec<&str> =
-            Status::ALL.into_iter().map(Status::as_str).chain([StatusFilter::STUCK]).collect();
+        let words: Vec<&str> = Status::ALL
+            .into_iter()
+            .map(Status::as_str)
+            .chain([StatusFilter::STUCK, StatusFilter::HELD])
+            .collect();
         let shown: String = word.chars().take(32).collect();
         Problem::new(
             &codes::PARAMETER_INVALID,

@@ -96,7 +96,7 @@ async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response,
 
 fn set_instances(app: &App, status: &NodeStatus) {
     for hub in &status.hubs {
-        app.metrics.set_stuck(&hub.name, hub.stuck, hub.stuck_entities);
+        app.metrics.set_blocked(&hub.name, hub.held, hub.stuck, hub.stuck_entities);
         for (issue, _, count) in locks::issues(hub.locks) {
             app.metrics.set_lock_issues(&hub.name, issue.as_str(), count);
         }

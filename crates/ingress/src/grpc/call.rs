@@ -19,10 +19,10 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::compression::InflatedShare;
+use super::peer::Peer;
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, Refused};
-use super::workers::Latest;
 use super::{check, status};
 use crate::auth::ClientConnection;
 use crate::request_id;
@@ -46,7 +46,7 @@ pub(super) struct UnauthenticatedCall {
     pub(super) rpc: Rpc,
     /// `None` on an open listener.
     pub(super) connection: Option<Arc<ClientConnection>>,
-    pub(super) latest: Arc<Latest>,
+    pub(super) peer: Arc<Peer>,
     pub(super) unread: Arc<Unread>,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Call {
     pub(super) metadata: MetadataMap,
     pub(super) principal: Principal,
     /// Shared by the calls of one connection.
-    pub(super) latest: Arc<Latest>,
+    pub(super) peer: Arc<Peer>,
     pub(super) unread: Arc<Unread>,
     connection: Option<Arc<ClientConnection>>,
     /// The `taskhub` entry, in the catalog's spelling.
@@ -73,7 +73,7 @@ pub(super) fn is_rust_sdk(metadata: &MetadataMap) -> bool {
 impl Call {
     /// Authenticates and authorizes a call before its message is read.
     pub(super) async fn begin(caller: UnauthenticatedCall, metadata: MetadataMap) -> Result<Self, Status> {
-        let UnauthenticatedCall { shared, rpc, connection, latest, unread } = caller;
+        let UnauthenticatedCall { shared, rpc, connection, peer, unread } = caller;
         let principal = match &connection {
             None => Principal::Local,
             // Boxed, so that open listeners do not pay for the size of this future.
@@ -81,7 +81,7 @@ impl Call {
                 Box::pin(connection.identify(metadata.as_ref())).await.map_err(status::unproved)?,
             ),
         };
-        let mut call = Self { shared, rpc, metadata, principal, latest, unread, connection, hub_name: None };
+        let mut call = Self { shared, rpc, metadata, principal, peer, unread, connection, hub_name: None };
         call.hub_name = call.text("taskhub").map(Box::from);
         // Creating and deleting a hub take its exact name.
         if rpc.action() != Action::Administer && call.hub_name.is_some() {
@@ -132,6 +132,13 @@ impl Call {
     /// The caller's user agent.
     pub(super) fn agent(&self) -> Option<&str> {
         self.text("user-agent")
+    }
+
+    /// The caller's address and SDK, for diagnostics.
+    pub(super) fn describe_worker(&self) -> String {
+        let agent = self.text("x-user-agent").or(self.agent()).unwrap_or("unknown SDK");
+        let address = self.peer.address.map(|address| format!("{address}, ")).unwrap_or_default();
+        format!("{address}{agent:.100}")
     }
 
     /// Whether an SDK in Go is calling.

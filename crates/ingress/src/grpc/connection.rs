@@ -54,7 +54,8 @@ pub(super) async fn serve(listener: TcpListener, service: TaskHubService, listen
             () = &mut stop => break,
             Some(_ended) = connections.join_next() => {}
             (stream, permit) = accept(&listener, &permits, Callers::Grpc) => {
-                connections.spawn(admit(stream, permit, service.of_connection(), listener_auth.clone()));
+                let service = service.of_connection(stream.peer_addr().ok());
+                connections.spawn(admit(stream, permit, service, listener_auth.clone()));
             }
         }
     }

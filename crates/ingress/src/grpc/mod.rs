@@ -22,6 +22,7 @@ mod entities;
 mod history;
 mod hubs;
 mod instances;
+mod peer;
 mod query;
 mod queued;
 mod rerun;

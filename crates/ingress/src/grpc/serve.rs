@@ -160,7 +160,7 @@ async fn listen(
         shared: Arc::clone(&shared),
         others: others.routes().prepare(),
         connection: None,
-        latest: Arc::default(),
+        peer: Arc::default(),
         unread: shared.budget.share(),
     };
     tokio::join!(keep_reporting(&shared, &reporter), connection::serve(listener, service, door));

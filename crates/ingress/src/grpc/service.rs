@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::future::{Future, ready};
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
@@ -24,10 +25,11 @@ use tonic::{Code, Status};
 
 use super::call::{Call, UnauthenticatedCall};
 use super::codec::Copy;
+use super::peer::Peer;
 use super::rpc::Rpc;
 use super::serve::Shared;
 use super::unary::{self, AnswerBody};
-use super::workers::{Latest, answers, batch, batched, dapr, standby, token_recovery};
+use super::workers::{answers, batch, batched, dapr, standby, token_recovery};
 use super::{
     app_lease, deadline, entities, history, hubs, instances, query, queued, rerun, stale_reads, status,
 };
@@ -50,7 +52,7 @@ pub(super) struct TaskHubService {
     /// The client's authentication state; `None` on an open listener.
     pub(super) connection: Option<Arc<ClientConnection>>,
     /// Shared by the calls of this connection.
-    pub(super) latest: Arc<Latest>,
+    pub(super) peer: Arc<Peer>,
     pub(super) unread: Arc<Unread>,
 }
 
@@ -114,8 +116,9 @@ fn refuse(kind: &codes::Code, code: Code, message: &str) -> Answer {
 
 impl TaskHubService {
     /// Clones the service for a new connection.
-    pub(super) fn of_connection(&self) -> Self {
-        Self { latest: Arc::default(), unread: self.shared.budget.share(), ..self.clone() }
+    pub(super) fn of_connection(&self, address: Option<SocketAddr>) -> Self {
+        let peer = Arc::new(Peer { address, ..Peer::default() });
+        Self { peer, unread: self.shared.budget.share(), ..self.clone() }
     }
 
     /// Routes the methods that only Dapr has. Each takes the permission and metrics of its counterpart.
@@ -158,12 +161,12 @@ impl TaskHubService {
     }
 
     fn caller(&self, rpc: Rpc, request: HttpRequest<Incoming>) -> Caller {
-        let (shared, latest) = (Arc::clone(&self.shared), Arc::clone(&self.latest));
+        let (shared, peer) = (Arc::clone(&self.shared), Arc::clone(&self.peer));
         let caller = UnauthenticatedCall {
             shared,
             rpc,
             connection: self.connection.clone(),
-            latest,
+            peer,
             unread: Arc::clone(&self.unread),
         };
         Caller { requester: caller, request }

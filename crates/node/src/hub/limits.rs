@@ -3,9 +3,9 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use engine::catalog::{self, HubView, IdReuse, SetLimits};
+use engine::catalog::{self, HubLimits, HubView, IdReuse, SetLimits};
 use engine::id::InstanceId;
-use engine::partition::command::Command;
+use engine::partition::command::{Command, HOLDING_SINCE};
 use partition::dispatch::{SizeCheck, WorkerCoverage};
 use partition::messages::Unavailable;
 use partition::query;
@@ -43,6 +43,11 @@ impl Addition {
 }
 
 impl Hub {
+    /// Whether non-determinism holds an instance instead of failing it.
+    pub fn holds_instances(&self) -> bool {
+        self.limits.lock().unwrap_or_else(PoisonError::into_inner).holds
+    }
+
     /// Fails if the addition would make the target's work item too large for every known worker.
     pub(crate) async fn check_deliverable(
         &self,
@@ -71,6 +76,15 @@ impl Hub {
 }
 
 impl Node {
+    /// The limits of a hub that an operator creates. It holds instances by default, once all nodes can.
+    pub async fn first_limits(&self, holds: Option<bool>) -> Result<Option<HubLimits>, HubError> {
+        let holds = match holds {
+            Some(holds) => holds,
+            None => self.catalog.has_edition(HOLDING_SINCE).await?,
+        };
+        Ok(holds.then(|| HubLimits { version: 1, holds, ..HubLimits::default() }))
+    }
+
     /// Changes a hub's limits. They apply on this node at once, and on others when they read the catalog.
     pub async fn set_limits(self: &Arc<Self>, command: SetLimits, by: &str) -> Result<HubView, HubError> {
         let (node, name) = (Arc::clone(self), command.hub.clone());
@@ -89,7 +103,7 @@ impl Node {
 
     /// The hub's own id reuse policy, or else this node's setting.
     pub fn id_reuse_policy(&self, hub: &Hub) -> IdReusePolicy {
-        let (_, policy) = *hub.id_reuse.lock().unwrap_or_else(PoisonError::into_inner);
+        let policy = hub.limits.lock().unwrap_or_else(PoisonError::into_inner).id_reuse();
         match policy {
             IdReuse::Inherit => self.config.hubs.id_reuse_policy,
             IdReuse::Reject => IdReusePolicy::Reject,
@@ -100,9 +114,9 @@ impl Node {
     pub(crate) fn apply_limits(&self, view: &HubView) {
         if let Some(hub) = self.hub_here(view.id).filter(|_| view.limits.version > 0) {
             hub.dispatch().set_limits(&view.limits);
-            let mut id_reuse = hub.id_reuse.lock().unwrap_or_else(PoisonError::into_inner);
-            if view.limits.version > id_reuse.0 {
-                *id_reuse = (view.limits.version, view.limits.id_reuse());
+            let mut limits = hub.limits.lock().unwrap_or_else(PoisonError::into_inner);
+            if view.limits.version > limits.version {
+                limits.clone_from(&view.limits);
             }
         }
     }

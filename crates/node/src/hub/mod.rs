@@ -3,6 +3,7 @@
 //! All client operations on instances pass through here. The instance id selects the partition,
 //! which replies after commit.
 
+pub mod blocked;
 pub(crate) mod collections;
 pub(crate) mod completions;
 pub(crate) mod descendants;
@@ -71,8 +72,8 @@ pub struct Hub {
     pub(super) memory: Option<Arc<VolatileStorage>>,
     /// The remaining bytes of [`FILTERS_BYTES_MAX`].
     pub(super) filter_budget: Arc<Semaphore>,
-    /// The hub's own id reuse policy, with the version of the limits that it came from.
-    pub(super) id_reuse: std::sync::Mutex<(u64, engine::catalog::IdReuse)>,
+    /// The newest limits and policies that this node has read.
+    pub(super) limits: std::sync::Mutex<engine::catalog::HubLimits>,
 }
 
 /// Memory for worker filters, per hub and node: enough for 10,000 workers with 100 functions each.

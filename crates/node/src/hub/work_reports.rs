@@ -18,6 +18,7 @@ use peers::node_calls::{NodeCall, Service};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::blocked::BlockedWork;
 use crate::leases::follow::{Hold, choose_standby};
 use crate::leases::preflight::sample_untaken;
 use crate::survey::Survey;
@@ -49,6 +50,9 @@ pub struct WorkReport {
     pub abandoned: Vec<AbandonedItem>,
     /// Orchestrations that standby sites lack.
     pub gaps: StandbyGaps,
+    /// The id of one held instance.
+    #[serde(default)]
+    pub held: Option<String>,
 }
 
 /// A hub's report, with what follows from its lease.
@@ -64,6 +68,8 @@ pub struct HubDiagnosis {
     pub report: WorkReport,
     /// If work waits and the owner has no worker: the site that will take over, or why none will.
     pub failover: Option<Result<String, Hold>>,
+    /// Held and stuck work.
+    pub blocked: BlockedWork,
 }
 
 /// The reports of these hubs, in the same order.
@@ -132,6 +138,7 @@ impl WorkReport {
             unresponsive: dispatch.unresponsive_workers().into_iter().take(NAMES_MAX).collect(),
             untaken,
             abandoned,
+            held: dispatch.oldest_held(),
             gaps: lease.map(|lease| dispatch.standby_gaps(&lease)).unwrap_or_default(),
         }
     }
@@ -152,6 +159,7 @@ impl WorkReport {
         merge_by(&mut self.abandoned, other.abandoned, work, |sum, it| {
             (sum.items, sum.most) = (sum.items + it.items, sum.most.max(it.most));
         });
+        self.held = self.held.take().or(other.held);
         for (site, missing) in other.gaps {
             self.gaps.entry(site).or_default().extend(missing);
         }
@@ -189,19 +197,28 @@ impl Node {
     /// Diagnoses the work and workers of every open hub.
     pub async fn diagnose_work(&self) -> Vec<HubDiagnosis> {
         let hubs = self.open_hub_list();
-        let reports = self.work_reports(&hubs).await;
-        join_all(hubs.into_iter().zip(reports).map(|(hub, report)| self.diagnose_hub_work(hub, report))).await
+        let counts = join_all(hubs.iter().map(|hub| hub.count_blocked(ANSWER_WAIT)));
+        let (reports, counts) = tokio::join!(self.work_reports(&hubs), counts);
+        let all = hubs.into_iter().zip(reports).zip(counts);
+        join_all(all.map(|((hub, report), blocked)| self.diagnose_hub_work(hub, report, blocked))).await
     }
 
-    async fn diagnose_hub_work(&self, hub: Arc<Hub>, mut report: WorkReport) -> HubDiagnosis {
-        let (lease, mut failover) = (hub.lease().borrow().clone(), None);
-        if let Some(lease) = &lease {
-            let mut gaps = std::mem::take(&mut report.gaps);
+    async fn diagnose_hub_work(
+        &self,
+        hub: Arc<Hub>,
+        mut report: WorkReport,
+        mut blocked: BlockedWork,
+    ) -> HubDiagnosis {
+        let (lease, mut gaps) = (hub.lease().borrow().clone(), std::mem::take(&mut report.gaps));
+        let failover = async {
+            let lease = lease.as_ref()?;
             let sampled = timeout(ANSWER_WAIT, add_open_instances(&hub, lease, &mut gaps));
-            (failover, _) = tokio::join!(self.predict_failover(lease, &report), sampled);
-            report.gaps = gaps;
-        }
-        HubDiagnosis { hub: hub.id(), name: hub.name().to_owned(), lease, report, failover }
+            tokio::join!(self.predict_failover(lease, &report), sampled).0
+        };
+        let examples = timeout(ANSWER_WAIT, hub.find_examples(&mut blocked, report.held.as_deref()));
+        let (failover, _) = tokio::join!(failover, examples);
+        report.gaps = gaps;
+        HubDiagnosis { hub: hub.id(), name: hub.name().to_owned(), lease, report, failover, blocked }
     }
 
     async fn predict_failover(&self, lease: &Lease, report: &WorkReport) -> Option<Result<String, Hold>> {

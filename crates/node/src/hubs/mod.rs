@@ -45,13 +45,15 @@ const FIRST_KEY: u32 = 1;
 /// The hub of callers that name none.
 pub const HUB_DEFAULT: &str = "default";
 
-/// Options for the lease of a new hub.
+/// Options of a new hub that do not affect its placement.
 #[derive(Debug, Default)]
-pub struct FirstLease {
+pub struct HubOptions {
     /// The only app whose workers receive work, or empty for any.
     pub app: String,
     /// Overrides the default of [`LeasePolicy::follow_workers`].
     pub follow_workers: Option<bool>,
+    /// Its limits and policies.
+    pub limits: Option<catalog::HubLimits>,
 }
 
 /// Why a hub lookup or change failed.
@@ -252,15 +254,15 @@ impl Node {
         wanted: ReplicasWanted,
         by: &str,
     ) -> Result<Arc<Hub>, HubError> {
-        self.create_leased_hub(name, (divided, wanted), FirstLease::default(), by).await
+        self.create_leased_hub(name, (divided, wanted), HubOptions::default(), by).await
     }
 
-    /// Like [`Self::create_hub_with`], with options for the hub's lease.
+    /// Like [`Self::create_hub_with`], with options for the hub's lease and limits.
     pub async fn create_leased_hub(
         &self,
         name: &str,
         (divided, wanted): ((u32, Mode), ReplicasWanted),
-        lease: FirstLease,
+        options: HubOptions,
         by: &str,
     ) -> Result<Arc<Hub>, HubError> {
         // Some SDKs create their hub at every worker start. Keep those refusals out of the audit log.
@@ -271,9 +273,9 @@ impl Node {
         }
         let layout = self.layout_for(&wanted).await?;
         let mut new = self.new_hub(name, divided, (wanted, &layout)).await?;
-        new.app = lease.app;
-        if lease.follow_workers.is_some() {
-            new.policy.get_or_insert_default().follow_workers = lease.follow_workers;
+        (new.app, new.limits) = (options.app, options.limits);
+        if options.follow_workers.is_some() {
+            new.policy.get_or_insert_default().follow_workers = options.follow_workers;
         }
         self.disk_budget.for_a_hub()?;
         let (site, app) = (new.owner.clone().unwrap_or_default(), new.app.clone());
@@ -608,7 +610,7 @@ impl Node {
             gateway: Arc::clone(self.gateway()),
             disk_budget: Arc::clone(&self.disk_budget),
             memory: self.volatile.register(view),
-            id_reuse: (view.limits.version, view.limits.id_reuse()).into(),
+            limits: view.limits.clone().into(),
             filter_budget: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });
         // Register before any partition leads, because peers react to a new leader immediately.

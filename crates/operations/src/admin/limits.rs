@@ -50,6 +50,7 @@ pub fn parse_change(hub: &HubView, change: &api::LimitChange) -> Result<SetLimit
         item_bytes_max: size.transpose()?,
         clear: change.clear,
         id_reuse: id_reuse.map(i32::from),
+        holds: change.on_nondeterminism.map(api::OnNondeterminism::holds),
     };
     match hub.limits.after(&command) {
         Some(_) => Ok(command),
@@ -103,6 +104,7 @@ pub fn describe(hub: &HubView) -> api::HubLimits {
         schema: api::SCHEMA,
         hub: hub.name.clone(),
         activities: activities.collect(),
+        on_nondeterminism: api::OnNondeterminism::of(hub.limits.holds),
         id_reuse_policy: match hub.limits.id_reuse() {
             IdReuse::Inherit => api::IdReusePolicy::Inherit,
             IdReuse::Reject => api::IdReusePolicy::Reject,

@@ -74,6 +74,7 @@ pub async fn plan<C: PlanContext>(
     for (name, hub) in &wanted.hubs {
         steps.extend(plan_hub(context, &mut after, (name, hub)).await?);
         steps.extend(plan_id_reuse(layout, name, hub));
+        steps.extend(plan_holding(layout, name, hub));
     }
     of_nodes.extend(states.into_iter().filter_map(|(node, state)| plan_state(&after, node, state)));
     steps.extend(of_nodes);
@@ -144,6 +145,15 @@ fn plan_id_reuse(layout: &Layout, name: &str, wanted: &HubSpec) -> Option<Step> 
     Some(step(("set-limits", name), format!("id reuse policy {policy}"), danger, Command::SetLimits(set)))
 }
 
+/// A new hub gets its policy when it is created.
+fn plan_holding(layout: &Layout, name: &str, wanted: &HubSpec) -> Option<Step> {
+    let hub = layout.hubs.iter().find(|it| it.name == name)?;
+    let policy = wanted.on_nondeterminism.filter(|it| !wanted.deleted && it.holds() != hub.limits.holds)?;
+    let danger = (!policy.holds()).then(|| "held instances fail at their next retry".to_owned());
+    let set = SetLimits { hub: name.to_owned(), holds: Some(policy.holds()), ..SetLimits::default() };
+    Some(step(("set-limits", name), format!("{policy} on non-determinism"), danger, Command::SetLimits(set)))
+}
+
 fn plan_replication(layout: &Layout, hub: &HubView, wanted: &HubView) -> Option<Step> {
     let set = Some(SetReplication::from(wanted)).filter(|set| *set != hub.into())?;
     let mut detail = set.to_string();
@@ -179,6 +189,7 @@ async fn create<C: PlanContext>(
         replicas_min: wanted.replicas_min,
         one_domain_is_fine: wanted.one_domain_is_fine,
         placement: wanted.placement.clone(),
+        on_nondeterminism: wanted.on_nondeterminism,
         ..NewHub::default()
     };
     placement::check_new_hub_replicas(&new)?;
@@ -187,6 +198,7 @@ async fn create<C: PlanContext>(
     let mut detail = format!("{} partitions", hub.partitions);
     detail.extend((hub.mode() == Mode::Speculative).then(|| ", speculative".to_owned()));
     detail.extend(hub.volatile.then(|| ", volatile".to_owned()));
+    detail.extend(wanted.on_nondeterminism.map(|policy| format!(", {policy} on non-determinism")));
     if wanted.survive.is_some() || wanted.replicas.is_some() || wanted.replicas_min.is_some() {
         let (survive, target) = (hub.survive, wanted.replicas.unwrap_or(REPLICAS_TARGET));
         let min = wanted.replicas_min.unwrap_or(REPLICAS_MIN.min(target));

@@ -10,6 +10,7 @@ use engine::catalog::{CredentialView, HubView, Lease, NodeView, Party};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 use node::Node;
+use node::hub::blocked::{Blocked, BlockedWork};
 use node::hub::work_reports::HubDiagnosis;
 use node::queued::Queued;
 use partition::dispatch::{AbandonedItem, Kind, Queue};
@@ -67,6 +68,7 @@ pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
     untaken
         .into_iter()
         .chain(returned)
+        .chain(of_blocked(name, &diagnosis.blocked))
         .chain(unresponsive)
         .chain(super::workers::warnings(diagnosis))
         .collect()
@@ -121,20 +123,24 @@ pub fn of_others(reports: &[Report], nodes: &[NodeView], me: NodeId, now: Timest
         .then(|| warning(&codes::OTHERS_IN_ERROR, format!("errors are reported for {first}{more}")))
 }
 
-/// Warns about stuck instances.
-pub fn stuck(hub: &api::Hub) -> Option<Warning> {
-    let count = hub.stuck.filter(|count| *count > 0)?;
-    let (name, are) = (&hub.name, if count == 1 { "instance is" } else { "instances are" });
-    let listed = format!("`outlast instance list --status stuck --hub {name}`");
-    Some(warning(&codes::INSTANCE_STUCK, format!("hub {name}: {count} {are} stuck; see {listed}")))
-}
-
-/// Warns about stuck entities.
-pub fn stuck_entities(hub: &api::Hub) -> Option<Warning> {
-    let count = hub.stuck_entities.filter(|count| *count > 0)?;
-    let (name, are) = (&hub.name, if count == 1 { "entity is" } else { "entities are" });
-    let listed = format!("`outlast entity list --stuck --hub {name}`");
-    Some(warning(&codes::ENTITY_STUCK, format!("hub {name}: {count} {are} stuck; see {listed}")))
+/// Warns about held and stuck work.
+pub fn of_blocked(hub: &str, work: &BlockedWork) -> Vec<Warning> {
+    let (instances, entities) = (("instance is", "instances are"), ("entity is", "entities are"));
+    let kinds = [
+        (&codes::INSTANCE_HELD, &work.held, instances, "held", "instance list --status held"),
+        (&codes::INSTANCE_STUCK, &work.stuck, instances, "stuck", "instance list --status stuck"),
+        (&codes::ENTITY_STUCK, &work.entities, entities, "stuck", "entity list --stuck"),
+    ];
+    let mut warnings = Vec::new();
+    for (code, Blocked { count, example }, (one, many), state, list) in
+        kinds.into_iter().filter(|it| it.1.count > 0)
+    {
+        let are = if *count == 1 { one } else { many };
+        let mut detail = format!("hub {hub}: {count} {are} {state}; see `outlast {list} --hub {hub}`");
+        detail.extend(example.iter().map(|(id, reason)| format!("; for example {id:?}: {reason}")));
+        warnings.push(warning(code, detail));
+    }
+    warnings
 }
 
 /// Warns about locks that will never be released.

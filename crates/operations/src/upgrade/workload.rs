@@ -1,4 +1,4 @@
-//! Compares failed, stuck and unserved work with its state before the upgrade.
+//! Compares failed, held, stuck and unserved work with its state before the upgrade.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,9 +17,11 @@ use node::{Hub, Node};
 use partition::dispatch::NeededKind;
 use partition::messages::Unavailable;
 
+use crate::admin::warnings::of_blocked;
 use crate::hosting;
 
 const HOUR: Duration = Duration::from_secs(3_600);
+const COUNT_WITHIN: Duration = Duration::from_secs(10);
 /// Names of unserved work that a baseline stores. With more, that check is off.
 const UNSERVED_MAX: usize = 100;
 
@@ -46,7 +48,10 @@ impl Scope {
 #[derive(Debug, Default)]
 struct Sample {
     failed: u64,
+    /// Held and stuck work.
     stuck: u64,
+    /// Describes some of it.
+    cause: String,
     has_workers: bool,
     /// For a service, work that no worker runs. For Outlast, hosted services with an instance that is not ready.
     unserved: BTreeSet<String>,
@@ -84,7 +89,8 @@ fn compare(upgrade: &Upgrade, found: &Sample, elapsed: Duration) -> Verdict {
     let (stuck, allowed) = (found.stuck, baseline.stuck + u64::from(policy.max_stuck));
     if stuck > allowed {
         return Verdict::Unhealthy(format!(
-            "{stuck} orchestration instances are stuck, and the policy allows {allowed}"
+            "{stuck} instances or entities are held or stuck, and the policy allows {allowed}; {}",
+            found.cause
         ));
     }
     let retired =
@@ -105,12 +111,12 @@ async fn sample(
 ) -> Result<Sample, Unavailable> {
     let mut failed = Search::by_status(|status, _| status == StatusName::Failed);
     failed.attributes.updated = Period::new(Some(since), None);
-    let (stuck, mut found) = (Search::by_status(|_, is_stuck| is_stuck), Sample::default());
+    let mut found = Sample::default();
     let mut hubs = node.open_hub_list();
     hubs.retain(|hub| scope.includes(hub.name()));
     for hub in &hubs {
         found.failed += count(hub, &failed).await?;
-        found.stuck += count(hub, &stuck).await?;
+        add_blocked(hub, scope, &mut found).await?;
         if *scope != Scope::Cluster {
             Box::pin(add_unserved(node, layout, hub, &mut found)).await?;
         }
@@ -127,6 +133,23 @@ async fn sample(
         }
     }
     Ok(found)
+}
+
+async fn add_blocked(hub: &Hub, scope: &Scope, found: &mut Sample) -> Result<(), Unavailable> {
+    let mut work = hub.count_blocked(COUNT_WITHIN).await;
+    if work.is_partial {
+        return Err(Unavailable::NotLeading);
+    }
+    if *scope == Scope::Cluster {
+        // The baseline may come from a release that did not count entities.
+        work.entities.count = 0;
+    }
+    found.stuck += work.held.count + work.stuck.count + work.entities.count;
+    hub.find_examples(&mut work, None).await;
+    if let Some(warning) = of_blocked(hub.name(), &work).first() {
+        found.cause = format!("{:.800}", warning.detail);
+    }
+    Ok(())
 }
 
 async fn count(hub: &Hub, search: &Search) -> Result<u64, Unavailable> {
@@ -189,7 +212,13 @@ mod tests {
             Baseline { failed_per_hour: 60, stuck: 3, requires_workers: true, unserved, unready: Vec::new() };
         let upgrade = Upgrade { baseline, ..Upgrade::default() };
         let verdict = |failed, stuck, work: &str| {
-            let found = Sample { failed, stuck, has_workers: true, unserved: [work.to_owned()].into() };
+            let found = Sample {
+                failed,
+                stuck,
+                has_workers: true,
+                unserved: [work.to_owned()].into(),
+                ..Sample::default()
+            };
             compare(&upgrade, &found, Duration::from_secs(60))
         };
         assert_eq!(verdict(2, 3, "activity old"), Verdict::Healthy);

@@ -100,6 +100,8 @@ pub enum Ended {
     /// Any other reply, including `Reply::Unchanged`: the completion was rejected or a duplicate. The current
     /// holder keeps the work.
     Refused,
+    /// The worker's code does not match the history, so the turn is still due.
+    Held,
 }
 
 /// One value for each [`Kind`].

@@ -25,7 +25,7 @@ pub(super) struct WireInstance {
     execution: String,
     #[prost(int32, tag = "5")]
     status: i32,
-    #[prost(oneof = "WireWaiting", tags = "6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "WireWaiting", tags = "6, 7, 8, 9, 10, 11, 60")]
     waiting: Option<WireWaiting>,
     #[prost(bool, tag = "12")]
     terminating: bool,
@@ -71,6 +71,8 @@ enum WireWaiting {
     Resume(String),
     #[prost(string, tag = "10")]
     Stuck(String),
+    #[prost(string, tag = "60")]
+    Held(String),
     #[prost(message, tag = "11")]
     Tasks(WireTasks),
 }
@@ -135,6 +137,8 @@ pub(super) struct WireCounts {
     has_locks: bool,
     #[prost(uint64, tag = "4")]
     stuck_entities: u64,
+    #[prost(uint64, tag = "5")]
+    held: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -176,6 +180,7 @@ impl From<&Waiting> for WireWaiting {
             Waiting::Start(at) => Self::Start((*at).into()),
             Waiting::Worker => Self::Worker(()),
             Waiting::Resume { reason } => Self::Resume(reason.clone()),
+            Waiting::Held { reason } => Self::Held(reason.clone()),
             Waiting::Stuck { reason } => Self::Stuck(reason.clone()),
             Waiting::Tasks(OpenTasks { activities, children, timers, calls, locks }) => {
                 let (activities, children, timers) = (*activities, *children, *timers);
@@ -192,6 +197,7 @@ impl From<WireWaiting> for Waiting {
             WireWaiting::Start(at) => Self::Start(at.into()),
             WireWaiting::Worker(()) => Self::Worker,
             WireWaiting::Resume(reason) => Self::Resume { reason },
+            WireWaiting::Held(reason) => Self::Held { reason },
             WireWaiting::Stuck(reason) => Self::Stuck { reason },
             WireWaiting::Tasks(WireTasks { activities, children, timers, calls, locks }) => {
                 Self::Tasks(OpenTasks { activities, children, timers, calls, locks })
@@ -323,6 +329,7 @@ impl From<&Counts> for WireCounts {
         Self {
             by_status,
             stuck: counts.stuck,
+            held: counts.held,
             stuck_entities: counts.stuck_entities,
             has_locks: counts.has_locks,
         }
@@ -335,6 +342,7 @@ impl WireCounts {
         Ok(Counts {
             by_status: self.by_status.into_iter().map(known).collect::<Read<_>>()?,
             stuck: self.stuck,
+            held: self.held,
             stuck_entities: self.stuck_entities,
             has_locks: self.has_locks,
         })

@@ -347,6 +347,7 @@ fn answers() -> Vec<QueryResult> {
         Waiting::Worker,
         Waiting::Resume { reason: reason() },
         Waiting::Stuck { reason: reason() },
+        Waiting::Held { reason: reason() },
         Waiting::Tasks(tasks),
     ];
     let views: Vec<InstanceView> = waiting.into_iter().map(view).collect();
@@ -373,7 +374,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Entity(Some(Box::new(entity_of.clone()))),
         QueryResult::Entities(EntitiesPage { entities: vec![entity_of], next: None }),
         QueryResult::Locks(vec![locked]),
-        QueryResult::Counts(Counts { by_status, stuck: 1, stuck_entities: 2, has_locks: true }),
+        QueryResult::Counts(Counts { by_status, stuck: 1, held: 3, stuck_entities: 2, has_locks: true }),
         QueryResult::Schedule(None),
         QueryResult::Schedule(Some(Box::new(schedule()))),
         QueryResult::Schedules(vec![schedule()]),

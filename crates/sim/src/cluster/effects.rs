@@ -85,6 +85,7 @@ impl World {
             Perform::FeedGrew(by) => self.feed_grew(process_id, partition, by),
             Perform::InstanceChanged(..)
             | Perform::TerminationForced(_)
+            | Perform::InstanceHeld(..)
             | Perform::StartDropped(_)
             | Perform::TimersFired { .. } => {}
         }
@@ -122,6 +123,8 @@ impl World {
         let Some(hosted) = self.hosted_replica(process_id, partition) else { return };
         match ended {
             Ended::Accepted => drop(hosted.out.remove(work)),
+            // It is delivered again when it is overdue.
+            Ended::Held => self.marks.reach("turn held"),
             Ended::Refused => self.marks.reach("completion refused as stale"),
         }
     }

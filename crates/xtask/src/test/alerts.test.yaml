@@ -69,6 +69,21 @@ tests:
             exp_annotations:
               summary: "1 instances in task hub orders are stuck: their next turn cannot be delivered to any worker"
               next: outlast instance list --status stuck --hub orders; outlast explain OL-3009
+  - name: a bad deployment is rolled back
+    interval: 10s
+    input_series:
+      - series: outlast_instances_held{hub="orders", instance="east"}
+        values: 0x3 8x9 0x3
+    alert_rule_test:
+      - { eval_time: 60s, alertname: OutlastInstancesHeld }
+      - eval_time: 120s
+        alertname: OutlastInstancesHeld
+        exp_alerts:
+          - exp_labels: { severity: warning, hub: orders }
+            exp_annotations:
+              summary: "8 instances in task hub orders are held: the deployed code does not match their history"
+              next: outlast instance list --status held --hub orders; outlast explain OL-3040
+      - { eval_time: 160s, alertname: OutlastInstancesHeld }
   - name: no worker can run an entity
     interval: 10s
     input_series:

@@ -8,7 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 #[group(id = "filter", multiple = true)]
 pub(super) struct Filter {
     /// Only these statuses, comma-separated: pending, running, suspended, completed, failed, terminated,
-    /// stuck
+    /// stuck, held
     #[arg(long, value_delimiter = ',', value_name = "STATUS", value_parser = NonEmptyStringValueParser::new())]
     status: Vec<String>,
     /// Only ids with this prefix

@@ -44,7 +44,7 @@ pub(crate) enum Instance {
     Raise(act::Raise),
     /// Suspend instances. Incoming events are buffered until they resume
     Suspend(act::Suspension),
-    /// Resume suspended or stuck instances
+    /// Resume suspended or stuck instances, or retry held ones now
     Resume(act::Suspension),
     /// Restart ended instances with the same id, name, version, input and tags
     Restart(act::Restart),

@@ -28,7 +28,7 @@ struct Rollout {
     /// Orchestration instances that may fail, beyond twice the rate of the preceding hour [default: 0]
     #[arg(long, value_name = "N")]
     max_failed: Option<u32>,
-    /// Orchestration instances that may become stuck [default: 0]
+    /// Instances and entities that may become held or stuck [default: 0]
     #[arg(long, value_name = "N")]
     max_stuck: Option<u32>,
     /// Percentage of nodes, of task hubs and of each hub's partitions that may be in error [default: 0]

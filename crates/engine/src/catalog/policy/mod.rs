@@ -16,6 +16,7 @@ use super::{
     Command, CreateCredential, FENCES_SINCE, FOLLOW_WORKERS_SINCE, KEEPS_SITES_SINCE, LIMITS_SINCE, Lock,
     NodeState, REQUESTS_SINCE, RecordAuditEvent, Role, UNDELETE_DRAINED_SINCE, is_node_name,
 };
+use crate::partition::command::HOLDING_SINCE;
 
 /// First edition that checks the lock before approval, audits every refusal by a guard, and stores which drill owns a
 /// hub.
@@ -83,6 +84,7 @@ impl Command {
                 .needs(2, it.policy.is_some())
                 .needs(3, it.placement.is_some())
                 .needs(LIMITS_SINCE, it.limits.is_some())
+                .needs(HOLDING_SINCE, it.limits.as_ref().is_some_and(|it| it.holds))
                 .needs(RECOVERY_SINCE, it.volatile || it.recovery.is_some())
                 .needs(FOLLOW_WORKERS_SINCE, !it.app.is_empty())
                 .needs(FOLLOW_WORKERS_SINCE, it.policy.iter().any(|it| it.follow_workers.is_some())),
@@ -92,7 +94,7 @@ impl Command {
             Self::RemoveHub(it) => Policy::of(Op::RemoveHub, &it.name, ""),
             Self::SetPlacementPolicy(it) => Policy::of(Op::SetPlacement, &it.name, &it.policy.to_string()),
             Self::SetReplication(it) => Policy::of(Op::SetReplication, &it.name, &it.to_string()),
-            Self::SetLimits(it) => it.audit_text().into(),
+            Self::SetLimits(it) => Policy::from(it.audit_text()).needs(HOLDING_SINCE, it.holds.is_some()),
 
             Self::RegisterNode(it) if it.replaces != 0 => {
                 Policy::of(Op::RejoinNode, &it.name, &format!("replaces node {}", it.replaces))

@@ -104,6 +104,8 @@ admin_operations! {
         SetLimits: "set-limits", 5, Never, Never, Same;
         /// Set the id reuse policy to `reject` or `inherit`
         SetIdReuse: "set-limits", 5, Since(6), Never, Exempt;
+        /// Set the non-determinism policy
+        SetHolding: "set-limits", 6, Always, Never, Exempt;
         /// Let starts replace finished instances
         ReplaceFinished: "set-limits", 5, Since(6), Since(6), Exempt;
         /// Join a node

@@ -7,8 +7,8 @@ use crate::event::{CompleteOrchestration, FailureDetails, encode};
 use crate::mutants;
 use crate::partition::apply::actions::{self, Outcome};
 use crate::partition::apply::lifecycle::{self, End};
-use crate::partition::apply::{continue_as_new, terminate};
-use crate::partition::command::CompleteOrchestrationTurn;
+use crate::partition::apply::{continue_as_new, hold, terminate};
+use crate::partition::command::{CompleteOrchestrationTurn, HOLDING_SINCE};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::history::Addition;
@@ -28,6 +28,9 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
     }
     if !is_current(state, &instance, command) {
         return Ok(Reply::Refused(Refusal::StaleWorkItem));
+    }
+    if let Some(mismatch) = hold::mismatch(state, &instance, command)? {
+        return hold::apply(state, instance, command, mismatch);
     }
     if actions::end_it(&command.actions) {
         // The status index row is read last and is unused since the start. A late miss would repeat the whole turn.
@@ -80,6 +83,9 @@ fn consume(
     let row = &mut *instance.row;
     row.answered = Some(answered);
     row.turn += 1;
+    row.hold = None;
+    row.is_patched =
+        state.edition >= HOLDING_SINCE && command.version.as_ref().is_some_and(|it| !it.patches.is_empty());
     row.started_at = Some(row.started_at.map_or(started_at, |last| started_at.max(last.into())).into());
     if command.trace.is_some() && command.trace.as_ref() != row.span.as_deref() {
         row.span = command.trace.clone().map(Box::new);

@@ -22,7 +22,7 @@ pub(super) fn apply(state: &mut State, command: &MarkStuck) -> Loaded<Reply> {
     let current = instance.filter(|found| !found.is_ended() && found.row.execution == command.execution);
     match (current, &command.activity) {
         (Some(instance), Some(activity)) => fail_activity(state, instance, activity, &command.reason),
-        (Some(instance), None) => hold(state, instance, &command.reason),
+        (Some(instance), None) => mark_instance(state, instance, &command.reason),
         (None, Some(activity)) => detached(state, activity),
         (None, None) => Ok(Reply::Unchanged),
     }
@@ -51,7 +51,7 @@ fn fail_activity(
     Ok(Reply::Done)
 }
 
-fn hold(state: &mut State, mut instance: Instance, reason: &str) -> Loaded<Reply> {
+fn mark_instance(state: &mut State, mut instance: Instance, reason: &str) -> Loaded<Reply> {
     if matches!(instance.status(), Status::Terminating(_)) {
         return terminate::finish(state, &mut instance);
     }

@@ -11,6 +11,7 @@ mod complete_turns;
 mod continue_as_new;
 mod entities;
 mod fire_timers;
+mod hold;
 mod lifecycle;
 mod mark_stuck;
 mod purge;

@@ -7,7 +7,7 @@
 use crate::event::{EventKind, ExecutionResumed, ExecutionSuspended};
 use crate::partition::apply::event;
 use crate::partition::command::{Resume, Suspend};
-use crate::partition::effect::{Refusal, Reply};
+use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::feed::Lifecycle;
 use crate::partition::import;
 use crate::partition::state::State;
@@ -33,6 +33,12 @@ pub(super) fn apply_resume(state: &mut State, command: &Resume) -> Loaded<Reply>
     let Some(mut instance) = state.instance_named(&command.instance)? else {
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     };
+    if instance.row.hold.is_some() {
+        // A new offer has no backoff. The hold ends only when a turn succeeds.
+        state.effect(Effect::WithdrawTurn { instance: instance.id.clone() });
+        state.offer_turn(&instance);
+        return Ok(Reply::Done);
+    }
     if !instance.become_released() {
         return Ok(Reply::Unchanged);
     }

@@ -1,6 +1,6 @@
 //! Terminates an instance at the request of a client, its parent or the leader.
 //!
-//! A pending, stuck or suspended instance ends immediately. Otherwise a worker must confirm
+//! A pending, held, stuck or suspended instance ends immediately. Otherwise a worker must confirm
 //! (`complete_orchestration_turn`), and the leader forces termination after a timeout.
 
 use crate::event::{EventKind, ExecutionTerminated};
@@ -43,6 +43,7 @@ pub(super) fn terminate(
             Ok(Reply::Unchanged)
         }
         Status::Pending(_) | Status::Stuck(_) => end_now(state, instance, output, recursive),
+        Status::Running(_) if instance.row.hold.is_some() => end_now(state, instance, output, recursive),
         Status::Suspended(held) if held.pending.is_some() || state.edition >= HELD_STAYS_HELD_SINCE => {
             end_now(state, instance, output, recursive)
         }

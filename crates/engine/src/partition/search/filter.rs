@@ -54,12 +54,15 @@ pub struct Attributes {
 /// Selects instances. Statuses are explicit, so the default matches nothing.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Search {
-    /// Wire numbers of the statuses that match an instance that is not stuck.
+    /// Wire numbers of the statuses that match an instance that is neither stuck nor held.
     #[prost(int32, repeated, tag = "1")]
     pub statuses: Vec<i32>,
     /// The same for a stuck instance.
     #[prost(int32, repeated, tag = "2")]
     pub stuck_statuses: Vec<i32>,
+    /// The same for a held instance.
+    #[prost(int32, repeated, tag = "20")]
+    pub held_statuses: Vec<i32>,
     /// Id prefix.
     #[prost(string, tag = "3")]
     pub prefix: String,
@@ -72,13 +75,14 @@ pub struct Search {
 }
 
 impl Search {
-    /// Matches the instances for which `is_wanted(status, is_stuck)` holds.
+    /// Matches the instances for which `is_wanted(status, is_stuck)` holds. Held instances count as stuck.
     pub fn by_status(is_wanted: impl Fn(StatusName, bool) -> bool) -> Self {
         let select = |all: &[StatusName], is_stuck| -> Vec<i32> {
             all.iter().filter(|status| is_wanted(**status, is_stuck)).map(|status| status.wire()).collect()
         };
         Self {
             statuses: select(&StatusName::ALL, false),
+            held_statuses: select(&[StatusName::Pending, StatusName::Running], true),
             stuck_statuses: select(&[StatusName::Pending, StatusName::Running], true),
             ..Self::default()
         }
@@ -87,7 +91,9 @@ impl Search {
     /// A filter that selects at least the matches, and that every edition understands.
     pub fn superset(&self) -> InstancesFilter {
         let is_wanted = |status: &StatusName| {
-            self.statuses.contains(&status.wire()) || self.stuck_statuses.contains(&status.wire())
+            [&self.statuses, &self.stuck_statuses, &self.held_statuses]
+                .iter()
+                .any(|it| it.contains(&status.wire()))
         };
         InstancesFilter {
             statuses: StatusName::ALL.into_iter().filter(is_wanted).collect(),
@@ -105,8 +111,15 @@ impl Search {
     /// Checks all conditions except the custom status, which is stored in another row.
     pub fn matches_row(&self, view: &InstanceView) -> bool {
         let Attributes { id_contains, name, version, tags, custom_status: _, updated } = &self.attributes;
-        let is_stuck = matches!(view.waiting, Waiting::Stuck { .. });
-        let statuses = if is_stuck { &self.stuck_statuses } else { &self.statuses };
+        let statuses = match view.waiting {
+            Waiting::Stuck { .. } => &self.stuck_statuses,
+            Waiting::Held { .. } => &self.held_statuses,
+            Waiting::Nothing
+            | Waiting::Start(_)
+            | Waiting::Worker
+            | Waiting::Resume { .. }
+            | Waiting::Tasks(_) => &self.statuses,
+        };
         statuses.contains(&view.status.wire())
             && view.instance.as_str().starts_with(&self.prefix)
             && view.instance.as_str().contains(id_contains)

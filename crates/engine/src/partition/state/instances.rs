@@ -100,6 +100,12 @@ pub(crate) struct InstanceRow {
     /// Task ids of the activities that an imported instance schedules when it is resumed.
     #[prost(int32, repeated, tag = "35")]
     pub(crate) deferred_activities: Vec<i32>,
+    /// Why the last result for the due turn was discarded. Invariant: set only while a turn is due.
+    #[prost(string, optional, tag = "60")]
+    pub(crate) hold: Option<Text>,
+    /// The last turn applied Dapr patches, which the next must apply too.
+    #[prost(bool, tag = "61")]
+    pub(crate) is_patched: bool,
     #[prost(oneof = "Status", tags = "40, 41, 42, 43, 44, 45, 46, 47")]
     pub(crate) status: Option<Status>,
 }
@@ -187,17 +193,23 @@ pub(crate) struct Instance {
 struct Counted {
     name: StatusName,
     is_stuck: bool,
+    is_held: bool,
 }
 
 impl Counted {
-    fn of(status: &Status) -> Self {
-        Self { name: status.shown(), is_stuck: matches!(status, Status::Stuck(_)) }
+    fn of(row: &InstanceRow) -> Option<Self> {
+        let status = row.status.as_ref()?;
+        Some(Self {
+            name: status.shown(),
+            is_stuck: matches!(status, Status::Stuck(_)),
+            is_held: row.hold.is_some(),
+        })
     }
 }
 
 impl Instance {
     pub(crate) fn from_row(id: InstanceId, row: Cached<InstanceRow>) -> Self {
-        let counted = row.status.as_ref().map(Counted::of);
+        let counted = Counted::of(&row);
         Self { id, row, counted }
     }
 
@@ -315,6 +327,8 @@ impl State<'_> {
         row.section = None;
         row.children = 0;
         row.passed_on = false;
+        row.hold = None;
+        row.is_patched = false;
         row.begun_term = self.id.term;
         row.begun_index = self.id.index;
     }
@@ -337,7 +351,10 @@ impl State<'_> {
     /// Writes the instance back and updates the counts.
     pub(crate) fn store(&mut self, instance: &mut Instance) -> Loaded<()> {
         instance.row.updated = Some(self.at.into());
-        let counted = Some(Counted::of(instance.status()));
+        if instance.row.hold.is_some() && !instance.has_turn() {
+            instance.row.hold = None;
+        }
+        let counted = Counted::of(&instance.row);
         if counted != instance.counted {
             self.recount(instance, counted)?;
             instance.counted = counted;
@@ -359,6 +376,9 @@ impl State<'_> {
             let Some(status) = status else { continue };
             let count = counts.of(status.name);
             *count = count.wrapping_add(step);
+            if status.is_held {
+                counts.held = counts.held.wrapping_add(step);
+            }
             if status.is_stuck {
                 counts.stuck = counts.stuck.wrapping_add(step);
             }

@@ -88,6 +88,9 @@ pub(crate) struct CountsRow {
     /// Those of the above (pending or running) that no worker can take.
     #[prost(uint64, tag = "7")]
     pub(crate) stuck: u64,
+    /// Those of the above whose code does not match their history.
+    #[prost(uint64, tag = "8")]
+    pub(crate) held: u64,
 }
 
 impl CountsRow {

@@ -5,7 +5,9 @@
 use engine::event::{ActionKind, FailureDetails};
 use engine::id::InstanceId;
 use engine::limits::{TURN_BYTES_MAX, VALUE_BYTES_MAX};
-use engine::partition::command::{ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn};
+use engine::partition::command::{
+    ActivityKey, Command, CompleteActivity, CompleteOrchestrationTurn, HOLDING_SINCE,
+};
 use engine::partition::effect::{Refusal, Reply};
 use node::Hub;
 use outlast_proto::durable_task as proto;
@@ -17,6 +19,7 @@ use runtime::observe::codes;
 use tonic::Status;
 
 use super::parts::{Joined, PartOf, Parts};
+use super::replay_check::{self, Sender};
 use super::tokenless::{self, go, java};
 use super::wire::{ActivityAnswer, TurnAnswer};
 use super::{turn, unregistered};
@@ -114,8 +117,10 @@ pub(in crate::grpc) async fn complete_turn(
 ) -> Result<proto::CompleteTaskResponse, Status> {
     let hub = call.hub().await?;
     tokenless::put_token_back(&hub, &mut answer);
-    go::find_in_turn(&hub, &call.latest, &mut answer);
-    match settle_turn(&call.shared, &hub, answer).await {
+    let can_hold = call.shared.node.gateway().agreed().edition() >= HOLDING_SINCE;
+    let is_inferred = go::find_in_turn(&hub, &call.peer.latest, &mut answer, can_hold);
+    let sender = if is_inferred { Sender::Unproven(&call) } else { Sender::Unary(&call) };
+    match settle_turn(&call.shared, &hub, sender, answer).await {
         // Since 1.13, the SDK closes its stream when a turn is rejected, which would rerun all its running activities.
         Err(why) if call.is_python() && status::is_stale(&why) => Ok(proto::CompleteTaskResponse {}),
         settled => worker_response(&call, &hub, settled),
@@ -136,14 +141,21 @@ pub(super) fn worker_response(
 pub(super) fn settle_turn(
     shared: &Shared,
     hub: &Hub,
+    sender: Sender<'_>,
     mut answer: TurnAnswer,
 ) -> impl Future<Output = Result<(), Status>> {
     let signed = std::mem::take(&mut answer.completion_token);
-    settle(hub, check_turn(shared, hub, &signed, answer))
+    settle(hub, check_turn(shared, hub, sender, &signed, answer))
 }
 
 /// Like [`check_activity`], for a turn or a part of one.
-pub(super) fn check_turn(shared: &Shared, hub: &Hub, signed: &str, answer: TurnAnswer) -> Checked {
+pub(super) fn check_turn(
+    shared: &Shared,
+    hub: &Hub,
+    sender: Sender<'_>,
+    signed: &str,
+    answer: TurnAnswer,
+) -> Checked {
     if signed.is_empty() {
         return Err(unnamed(hub, &answer));
     }
@@ -175,6 +187,7 @@ pub(super) fn check_turn(shared: &Shared, hub: &Hub, signed: &str, answer: TurnA
     let replaces_finished = cluster_version >= CHILD_REUSE_SINCE
         && answer.actions.iter().any(|it| matches!(it.kind, Some(ActionKind::CreateSubOrchestration(_))))
         && shared.node.id_reuse_policy(hub) == IdReusePolicy::ReplaceFinished;
+    let check = replay_check::of(sender, &answer, || hub.holds_instances());
     let command = Box::new(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
         instance: token.instance.as_str().to_owned(),
         execution: token.execution.clone(),
@@ -188,6 +201,7 @@ pub(super) fn check_turn(shared: &Shared, hub: &Hub, signed: &str, answer: TurnA
         trace: answer.trace,
         replaces_finished,
         version: answer.version,
+        check: check.filter(|_| cluster_version >= HOLDING_SINCE),
         ..CompleteOrchestrationTurn::default()
     }));
     Ok(Some((token, command)))

@@ -24,6 +24,7 @@ use tokio_stream::Stream;
 use tonic::Status;
 
 use super::answers;
+use super::replay_check::Sender;
 use super::result_batches::{ResultBatches, Settled};
 use super::stream::{self, WorkItems};
 use super::wire::FromWorker;
@@ -55,6 +56,7 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Outgoing
     let hub = call.hub().await?;
     let site = call.site()?.to_owned();
     let shared = Arc::clone(&call.shared);
+    let worker = call.describe_worker();
     let items = stream::open(call, opening, keeps, Some(partition::dispatch::ITEM_BYTES_MAX)).await?;
     let answering = FuturesUnordered::new();
     let work = Arc::new(Mutex::new(Work {
@@ -63,6 +65,7 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Outgoing
         incoming: Some(incoming),
         hub,
         shared,
+        worker,
         answering,
         unsettled: PendingResponses::default(),
         refused: Vec::new(),
@@ -93,6 +96,8 @@ struct Work {
     incoming: Option<Messages>,
     hub: Arc<Hub>,
     shared: Arc<Shared>,
+    /// The worker's address and SDK.
+    worker: String,
     answering: FuturesUnordered<Answering>,
     unsettled: PendingResponses,
     /// Rejections not yet sent to the worker.
@@ -182,7 +187,10 @@ impl Work {
         let mut results = ResultBatches::new(&self.hub, number);
         for mut answer in turns {
             let signed = std::mem::take(&mut answer.completion_token);
-            results.add(answers::check_turn(&self.shared, &self.hub, &signed, answer), signed);
+            results.add(
+                answers::check_turn(&self.shared, &self.hub, Sender::Batched(&self.worker), &signed, answer),
+                signed,
+            );
         }
         for mut answer in activities {
             let signed = std::mem::take(&mut answer.completion_token);

@@ -5,7 +5,7 @@
 //! - `answers`, `batch`: completions. `wire`: decoding. `parts`: chunked responses.
 //! - `turn`, `message_limit`: validation and limits.
 //! - `token_recovery`, `invalid_utf8`: responses that cannot be decoded.
-//! - `unregistered`: tasks that a worker has not registered.
+//! - `unregistered`: tasks that a worker has not registered. `replay_check`: signs of incompatible code.
 //! - `tokenless` (Java, Go), `dapr`, `dotnet`, `older_form`: SDK compatibility.
 //!
 //! `dispatch` assigns the work, and the partition decides whether a response is still current.
@@ -21,6 +21,7 @@ pub(super) mod message_limit;
 mod older_form;
 mod other_apps;
 pub(super) mod parts;
+mod replay_check;
 mod result_batches;
 pub(super) mod standby;
 pub(super) mod stream;

@@ -13,6 +13,7 @@ use runtime::observe::codes;
 use tonic::{Code, Status};
 
 use super::message_limit::first_field;
+use super::replay_check::Sender;
 use super::wire::{ActivityAnswer, TurnAnswer};
 use super::{answers, batch, tokenless, turn};
 use crate::grpc::call::Call;
@@ -79,7 +80,7 @@ async fn settle_skimmed(
         (Code::OutOfRange, Rpc::CompleteOrchestratorTask) => {
             let actions = vec![turn::failed(failure)];
             let answer = TurnAnswer { instance, actions, completion_token, ..TurnAnswer::default() };
-            answers::settle_turn(&call.shared, hub, answer).await
+            answers::settle_turn(&call.shared, hub, Sender::Unary(call), answer).await
         }
         (Code::OutOfRange, _) => batch::fail(hub, &token, failure).await,
         // Overload or a stalled upload is not the item's fault, so it does not count as an attempt.

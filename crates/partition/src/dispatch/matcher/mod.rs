@@ -15,6 +15,7 @@ mod batch_pace;
 mod cleanup;
 mod coverage;
 mod eviction;
+mod holding;
 mod isolation;
 mod limits;
 mod ownership;
@@ -161,6 +162,8 @@ pub(super) struct Matcher {
     /// The lanes of each partition's latest offers. Cleared when an owner or the policy changes.
     recent_lanes: BTreeMap<PartitionId, PerKind<LaneId>>,
     delayed: BTreeSet<(Duration, ItemId)>,
+    /// Turns of held instances, and the worker of their last retry.
+    held_turns: BTreeMap<ItemId, Option<StreamId>>,
     /// Partitions whose offers were dropped when nothing could be evicted.
     overflowed: BTreeSet<PartitionId>,
     /// Sticky workers for the next turn of instances with long histories.
@@ -346,7 +349,8 @@ impl Matcher {
                 self.remove(id);
             }
             // A late response to an earlier hand-out; the current one continues.
-            Ended::Refused if !answered => {}
+            Ended::Refused | Ended::Held if !answered => {}
+            Ended::Held => self.hold(id),
             // This may also be a late response, while the current one is lost in flight. Or the offer now
             // refers to other work, such as a new instance with the same id. Rebuilding shows whether
             // anything remains.
@@ -372,6 +376,7 @@ impl Matcher {
         let id = self.streams.insert(Stream { class, limits, concurrency_max, ..Stream::default() });
         self.mark(id);
         Kind::ALL.into_iter().for_each(|kind| self.fill(id, kind));
+        self.retry_held(id);
         id
     }
 
@@ -531,7 +536,7 @@ impl Matcher {
             self.delayed.remove(&(due, id));
             if let Some(item) = self.items.get_mut(&id) {
                 item.state = State::Waiting;
-                self.place(id, End::Front);
+                self.retry(id);
             }
         }
         if self.now >= self.next_check {
@@ -787,6 +792,7 @@ impl Matcher {
         let Some(item) = self.items.remove(&id) else { return };
         self.by_work.remove(item.hash, item.work.name().position, id);
         self.restricted.remove(&id);
+        self.held_turns.remove(&id);
         match item.state {
             State::Waiting => self.lanes.withdraw(item.lane, item.place),
             State::Delayed { due } => {

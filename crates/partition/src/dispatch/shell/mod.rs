@@ -411,6 +411,11 @@ impl Dispatch {
         self.lock().matcher.abandoned_items(times_min)
     }
 
+    /// The id of a held instance whose turn this node retries.
+    pub fn oldest_held(&self) -> Option<String> {
+        self.lock().matcher.oldest_held()
+    }
+
     /// The label of each unresponsive worker, and how long it has owed a response.
     pub fn unresponsive_workers(&self) -> Vec<(String, Duration)> {
         let inner = self.lock();

@@ -143,6 +143,16 @@ super::codes! { WORK_CODES
         "It starts when the limit allows. Other activities are not affected."
         "Show or change the limits with `outlast hub limit HUB`."
     }
+    Warning INSTANCE_HELD "OL-3040" "instance is held: its code does not match its history" {
+        "A worker could not replay the instance, usually after a deployment that changed the orchestration's steps or removed a Dapr patch."
+        "Nothing of that turn was recorded. The instance keeps its events, timers and locks, and is retried at least every 30 seconds and when a worker connects."
+        "Roll back the workers; held instances then continue automatically. `outlast instance list --status held` lists them, and `outlast instance show ID` gives the SDK's message and the worker."
+    }
+    Warning NEAR_SIZE_LIMIT "OL-3041" "history or entity state is near the work item limit" {
+        "An instance's history and pending events, or an entity's state, fill at least 75% of the largest work item that the task hub's workers accept."
+        "At the limit, large events are refused, the instance becomes stuck (OL-3003), and operations that enlarge the entity's state fail."
+        "Use continue-as-new or shorten the state. Otherwise raise the workers' gRPC receive limit and declare it with `outlast hub limit HUB --max-work-item SIZE`."
+    }
     Warning WORKER_UNRESPONSIVE "OL-3060" "worker is connected but does not respond" {
         "A worker has held an orchestration turn for 30 seconds and responded to nothing. It may be frozen behind a proxy that answers its keepalives, or all of its threads may be blocked."
         "Its turns move to other workers. Until it responds, it gets only one trial item every 30 seconds. Its activities stay with it until it disconnects or they time out."

@@ -102,6 +102,7 @@ pub struct HubMetrics {
 pub(super) struct HubFamilies {
     pub(super) instances: Gauges,
     pub(super) stuck: Gauges,
+    pub(super) held: Gauges,
     pub(super) stuck_entities: Gauges,
     pub(super) lock_issues: Gauges,
     pub(super) started: Counters,
@@ -140,6 +141,7 @@ impl HubFamilies {
         let families = Self {
             instances: Gauges::default(),
             stuck: Gauges::default(),
+            held: Gauges::default(),
             stuck_entities: Gauges::default(),
             lock_issues: Gauges::default(),
             started: Counters::default(),
@@ -256,6 +258,7 @@ impl HubFamilies {
             &self.in_flight,
             &self.workers,
             &self.stuck,
+            &self.held,
             &self.stuck_entities,
             &self.lock_issues,
             &self.instances,

@@ -265,10 +265,12 @@ impl Metrics {
         self.hubs.instances.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    /// Sets a hub's counts of instances and entities that no worker can take. `None` if the hub is not open.
-    pub fn set_stuck(&self, hub: &str, instances: Option<u64>, entities: Option<u64>) {
+    /// Sets a hub's counts of held instances, and of stuck instances and entities. `None` if the hub is not open.
+    pub fn set_blocked(&self, hub: &str, held: Option<u64>, instances: Option<u64>, entities: Option<u64>) {
         let labels = vec![("hub", hub.to_owned())];
-        for (gauges, count) in [(&self.hubs.stuck, instances), (&self.hubs.stuck_entities, entities)] {
+        for (gauges, count) in
+            [(&self.hubs.held, held), (&self.hubs.stuck, instances), (&self.hubs.stuck_entities, entities)]
+        {
             match count {
                 Some(count) => {
                     gauges.get_or_create(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
@@ -334,7 +336,7 @@ mod tests {
     fn removed_hub_leaves_no_series() {
         let metrics = Metrics::new("0.1.0", Duration::ZERO);
         drop((metrics.hub("old"), metrics.hub("new")));
-        metrics.set_stuck("old", Some(1), Some(1));
+        metrics.set_blocked("old", Some(1), Some(1), Some(1));
         metrics.set_lock_issues("old", "deadlock", Some(1));
         metrics.set_instances("old", "running", 1);
         metrics.forget_hub("old");

@@ -110,6 +110,12 @@ impl Register {
     pub(super) fn hubs(&mut self, hubs: &HubFamilies) {
         self.add("instances", "hub, status", "Instances by status", hubs.instances.clone());
         self.add(
+            "instances_held",
+            "hub",
+            "Instances that are held because their code does not match their history",
+            hubs.held.clone(),
+        );
+        self.add(
             "instances_stuck",
             "hub",
             "Instances whose next turn cannot be delivered to any worker",

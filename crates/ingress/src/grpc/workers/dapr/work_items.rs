@@ -1,5 +1,7 @@
 //! Adapts the work item stream to a Dapr worker.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use node::Hub;
 use outlast_proto::durable_task as proto;
@@ -32,6 +34,7 @@ impl DaprWorker {
 
     pub(in crate::grpc::workers) fn of(call: &Call, request: &proto::GetWorkItemsRequest) -> Option<Self> {
         if request.capabilities.contains(&DAPR_CAPABILITY) {
+            call.peer.is_dapr.store(true, Ordering::Relaxed);
             return Some(Self::Declared);
         }
         (call.is_python() && *request == proto::GetWorkItemsRequest::default()).then_some(Self::Presumed)

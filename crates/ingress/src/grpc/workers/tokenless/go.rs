@@ -7,7 +7,7 @@
 //! - A **turn** gets an extra final termination event whose text is the token. The SDK runs no user code for
 //!   it and echoes the text in an action, which is removed again.
 //!
-//! The rest is an ordinary response. A response without the echo is never accepted.
+//! The rest is an ordinary response. A response without the echo is never committed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,16 +26,17 @@ use proto::work_item::Request as Work;
 
 use super::is_token;
 use crate::grpc::call::Call;
-use crate::grpc::workers::unregistered;
+use crate::grpc::peer::Peer;
 use crate::grpc::workers::wire::TurnAnswer;
+use crate::grpc::workers::{replay_check, unregistered};
 
 /// Turns tracked per connection. It exceeds the default slot count, which these workers cannot raise.
 const LATEST_MAX: usize = 1_000;
 
 /// The tokens of the latest turns delivered on one connection, by instance.
 ///
-/// Used only to attribute a "not registered" failure, for which the worker reads no events after the start. It does not
-/// prove which delivery a response is for, so nothing else may rely on it.
+/// Used only to attribute a "not registered" or non-determinism failure, after which the worker reads no more events.
+/// It does not prove which delivery a response is for, so no turn may be committed with it.
 #[derive(Debug, Default)]
 pub(in crate::grpc) struct Latest(Mutex<BTreeMap<String, String>>);
 
@@ -57,14 +58,14 @@ impl Latest {
 #[derive(Debug)]
 pub(in crate::grpc::workers) struct Go {
     hub: Arc<Hub>,
-    latest: Arc<Latest>,
+    peer: Arc<Peer>,
 }
 
 impl Go {
     /// Detects this SDK: a Go worker that, unlike later SDKs, declares neither slots nor capabilities.
     pub(in crate::grpc::workers) fn of(call: &Call, hub: &Arc<Hub>, asks_for_nothing: bool) -> Option<Self> {
         let is_go = asks_for_nothing && call.is_go();
-        is_go.then(|| Self { hub: Arc::clone(hub), latest: Arc::clone(&call.latest) })
+        is_go.then(|| Self { hub: Arc::clone(hub), peer: Arc::clone(&call.peer) })
     }
 
     /// Embeds the token where the SDK echoes it. `None` for an entity batch, which the worker would never answer and
@@ -74,7 +75,7 @@ impl Go {
         let text = self.hub.dispatch().sign(&token);
         let request = match token.task {
             Task::Turn { .. } => {
-                self.latest.handed_out(token.instance.as_str(), &text);
+                self.peer.latest.handed_out(token.instance.as_str(), &text);
                 Work::OrchestratorRequest(proto::OrchestratorRequest {
                     new_events: vec![termination(text)],
                     ..proto::OrchestratorRequest::default()
@@ -111,8 +112,14 @@ fn termination(token: String) -> proto::HistoryEvent {
     }
 }
 
-/// Moves the echoed token into the response's token field.
-pub(in crate::grpc::workers) fn find_in_turn(hub: &Hub, latest: &Latest, answer: &mut TurnAnswer) {
+/// Moves the echoed token into the response's token field. Returns whether the token is only inferred, which
+/// `can_hold` allows for non-determinism.
+pub(in crate::grpc::workers) fn find_in_turn(
+    hub: &Hub,
+    latest: &Latest,
+    answer: &mut TurnAnswer,
+    can_hold: bool,
+) -> bool {
     let own = &answer.completion_token;
     let is_echo = |text: &str| if own.is_empty() { is_token(hub, text) } else { text == own };
     let echoes = answer.actions.iter().enumerate();
@@ -121,12 +128,16 @@ pub(in crate::grpc::workers) fn find_in_turn(hub: &Hub, latest: &Latest, answer:
     let echo = echoes.max_by_key(|(_, action)| action.id).map(|(at, _)| at);
     let echo = echo.map(|at| answer.actions.remove(at));
     if !answer.completion_token.is_empty() {
-        return;
+        return false;
     }
     let latest = latest.answered(&answer.instance);
-    let lacked = latest.filter(|_| unregistered::orchestration(answer).is_some());
+    let lacked = latest.filter(|_| {
+        unregistered::orchestration(answer).is_some() || can_hold && replay_check::reported(answer).is_some()
+    });
     let echo = echo.as_ref().and_then(repeated).map(str::to_owned);
+    let is_inferred = echo.is_none() && lacked.is_some();
     answer.completion_token = echo.or(lacked).unwrap_or_default();
+    is_inferred
 }
 
 /// The echoed text, if the action results from a termination.

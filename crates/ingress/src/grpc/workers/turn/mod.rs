@@ -74,7 +74,7 @@ fn is_terminated(action: &Action) -> bool {
 }
 
 /// Whether the action is an SDK's non-determinism failure.
-fn is_mismatch(action: &Action) -> bool {
+pub(super) fn is_mismatch(action: &Action) -> bool {
     let Some(FailureDetails { error_type, error_message, .. }) = failure(action) else { return false };
     match error_type.rsplit('.').next() {
         // Python and JavaScript; Java; .NET

@@ -5,6 +5,7 @@ use engine::id::{InstanceId, LeaseEpoch, Lineage};
 use engine::partition::command::ActivityKey;
 
 mod eviction;
+mod holding;
 mod isolation;
 mod limits;
 mod ownership;

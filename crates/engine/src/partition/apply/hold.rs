@@ -1,0 +1,144 @@
+//! Holds an instance whose code does not match its history.
+//!
+//! Only the reason is stored. The turn stays due, so every leader offers it again, and the first result that matches
+//! ends the hold.
+
+use prost::Message as _;
+
+use crate::event::{Action, ActionKind, EventKind, HistoryEvent};
+use crate::limits::REWIND_BYTES_MAX;
+use crate::mutants;
+use crate::partition::apply::terminate;
+use crate::partition::command::CompleteOrchestrationTurn;
+use crate::partition::effect::{Effect, Reply};
+use crate::partition::state::State;
+use crate::partition::state::inbox::InboxItem;
+use crate::partition::state::instances::Instance;
+use crate::partition::state::queue::ScanControl;
+use crate::partition::state::status::{Status, StatusName};
+use crate::rows::Loaded;
+
+/// The start of the year 9999. Dapr marks a wait without a timeout with a later timer, which replay may skip.
+const NEVER_SECONDS: i64 = 253_370_764_800;
+
+/// Why the turn cannot come from the code that wrote the history, if there is evidence of that.
+pub(super) fn mismatch(
+    state: &State,
+    instance: &Instance,
+    turn: &CompleteOrchestrationTurn,
+) -> Loaded<Option<String>> {
+    let check = turn.check.as_deref();
+    let (reported, end) = check.map_or((None, None), |it| (it.reported.as_deref(), it.end));
+    let has_patches = instance.row.is_patched && !turn.actions.iter().any(is_imposed_end);
+    if reported.is_none() && end.is_none() && !has_patches {
+        return Ok(None);
+    }
+    let is_long = instance.row.history.is_some_and(|it| it.bytes() > REWIND_BYTES_MAX);
+    let history = if is_long { Vec::new() } else { state.whole_history(instance)? };
+    let events = || history.iter().map(|(_, event)| event);
+    let failure = check.map_or("", |it| it.failure.as_str());
+    if has_patches && let Some(patch) = events().rev().find_map(patches).and_then(|it| missing(it, turn)) {
+        let cause = if failure.is_empty() { String::new() } else { format!(", and failed with {failure}") };
+        return Ok(Some(format!(
+            "the history has the patch \"{patch}\", but the code did not apply it{cause}"
+        )));
+    }
+    if let Some(text) = reported
+        && !events().any(|event| failed_with(event, text))
+        && !delivered_failure(state, instance, turn.delivered, text)?
+    {
+        return Ok(Some(failure.to_owned()));
+    }
+    let unreached = end.and_then(|end| events().find(|event| is_step(event) && event.event_id >= end));
+    Ok(unreached.map(|HistoryEvent { event_id, .. }| match failure {
+        "" => format!("the code finished before step {event_id} of the history"),
+        _ => format!("the code failed before step {event_id} of the history, with {failure}"),
+    }))
+}
+
+/// Discards the turn's result and records why.
+pub(super) fn apply(
+    state: &mut State,
+    mut instance: Instance,
+    turn: &CompleteOrchestrationTurn,
+    mismatch: String,
+) -> Loaded<Reply> {
+    if matches!(instance.status(), Status::Terminating(_)) {
+        return terminate::finish(state, &mut instance).map(|_| Reply::Unchanged);
+    }
+    if !instance.has_turn() {
+        // It was suspended while the worker ran.
+        return Ok(Reply::Unchanged);
+    }
+    if mutants::active(mutants::HELD_TURN_CONSUMES_EVENTS) {
+        state.take_inbox(&mut instance, turn.delivered)?;
+        state.store(&mut instance)?;
+    }
+    let reason = match &turn.check {
+        Some(check) => format!("{mismatch} [worker {}]", check.worker),
+        None => mismatch,
+    };
+    let first_reason = instance.row.hold.is_none().then(|| reason.clone());
+    if instance.row.hold.as_deref() != Some(reason.as_str()) {
+        instance.row.hold = Some(reason.into());
+        state.store(&mut instance)?;
+    }
+    state.effect(Effect::HoldTurn { instance: instance.id, first_reason });
+    Ok(Reply::Unchanged)
+}
+
+/// A termination, or a failure that the gateway or the SDK put in place of the code's result.
+fn is_imposed_end(action: &Action) -> bool {
+    let Some(ActionKind::CompleteOrchestration(end)) = &action.kind else { return false };
+    action.id < 0 || end.orchestration_status == StatusName::Terminated.wire()
+}
+
+/// Each turn records all the patches that its replay applied.
+fn patches(event: &HistoryEvent) -> Option<&[String]> {
+    let Some(EventKind::OrchestratorStarted(started)) = &event.kind else { return None };
+    Some(&started.version.as_ref()?.patches)
+}
+
+fn missing<'a>(recorded: &'a [String], turn: &CompleteOrchestrationTurn) -> Option<&'a String> {
+    recorded.iter().find(|patch| turn.version.as_ref().is_none_or(|it| !it.patches.contains(patch)))
+}
+
+fn is_step(event: &HistoryEvent) -> bool {
+    if let Some(EventKind::TimerCreated(timer)) = &event.kind {
+        return timer.fire_at.is_some_and(|at| at.seconds < NEVER_SECONDS);
+    }
+    matches!(
+        event.kind,
+        Some(
+            EventKind::TaskScheduled(_)
+                | EventKind::SubOrchestrationInstanceCreated(_)
+                | EventKind::EventSent(_)
+                | EventKind::EntityOperationCalled(_)
+                | EventKind::EntityOperationSignaled(_)
+                | EventKind::EntityLockRequested(_)
+                | EventKind::EntityUnlockSent(_)
+        )
+    )
+}
+
+fn failed_with(event: &HistoryEvent, text: &str) -> bool {
+    let failure = match &event.kind {
+        Some(EventKind::SubOrchestrationInstanceFailed(it)) => &it.failure_details,
+        Some(EventKind::TaskFailed(it)) => &it.failure_details,
+        Some(EventKind::EntityOperationFailed(it)) => &it.failure_details,
+        Some(_) | None => return false,
+    };
+    let mut causes = std::iter::successors(failure.as_ref(), |it| it.inner_failure.as_deref());
+    !text.is_empty() && causes.any(|it| it.error_message.contains(text))
+}
+
+/// Whether one of the first `count` events in the inbox is a failure with this text.
+fn delivered_failure(state: &State, instance: &Instance, count: u32, text: &str) -> Loaded<bool> {
+    let (mut is_found, mut read) = (false, 0);
+    instance.inbox_queue().scan(&state.tx, instance.row.inbox, |item| {
+        read += 1;
+        is_found = HistoryEvent::decode(InboxItem::read(item).event).is_ok_and(|it| failed_with(&it, text));
+        if is_found || read >= count { ScanControl::Enough } else { ScanControl::Further }
+    })?;
+    Ok(is_found)
+}

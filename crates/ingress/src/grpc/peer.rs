@@ -1,0 +1,15 @@
+//! What is known about the client at the other end of a connection.
+
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
+
+use super::workers::Latest;
+
+/// Shared by the calls of one connection.
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    pub(super) address: Option<SocketAddr>,
+    /// It has opened a work item stream with Dapr's capabilities. Its responses may not show that.
+    pub(super) is_dapr: AtomicBool,
+    pub(super) latest: Latest,
+}
