@@ -229,9 +229,27 @@ pub struct Instance {
     pub parent: Option<String>,
     /// Number of history events.
     pub history_events: u64,
+    /// Size of the history with all payloads. Absent in lists and in reads from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_bytes: Option<u64>,
+    /// Size of the next turn. Set with `history_bytes`, if the instance is open and its workers cannot stream history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub work_item: Option<WorkItemSize>,
     /// Staleness of the data, if it was read from a local replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub as_of: Option<AsOf>,
+}
+
+/// How much of its workers' size limit an instance uses.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+pub struct WorkItemSize {
+    /// History and pending events, as a worker receives them.
+    pub bytes: u64,
+    /// The largest work item that a worker accepts.
+    pub limit_bytes: u64,
+    /// Warning code, from 75% of the limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
 }
 
 /// What an instance is waiting for.

@@ -139,6 +139,8 @@ pub(super) fn instance(view: InstanceView, partitions: u32, statuses: &[ItemStat
         tags: view.tags,
         parent: view.parent.map(|parent| parent.instance),
         history_events: view.history_events,
+        history_bytes: None,
+        work_item: None,
         as_of: None,
     }
 }

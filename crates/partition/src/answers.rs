@@ -228,7 +228,11 @@ impl Partition {
             }
             (Err(_), Err(_)) => None,
         };
-        Ok(SizeCheck { stored: stored.map(|bytes| bytes as u64), ..check.clone() })
+        let history = match InstanceId::parse(&check.target) {
+            Ok(instance) => self.see(|rows| view::history_bytes(rows, &instance))?,
+            Err(_) => None,
+        };
+        Ok(SizeCheck { stored: stored.map(|bytes| bytes as u64), history, ..check.clone() })
     }
 
     /// The partition's metadata, including uncommitted entries.

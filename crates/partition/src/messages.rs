@@ -142,7 +142,7 @@ pub enum Unavailable {
         /// The limit.
         bytes_max: usize,
     },
-    /// Nothing was changed: no worker could receive the event or signal, so its target would be stuck.
+    /// Nothing was changed: no worker could receive the input, event or signal, so its target would be stuck.
     #[error(
         "with the target's history or state, the request needs a work item of {bytes} bytes, but workers accept \
          {bytes_max}; send less data, or raise the workers' gRPC receive limit and `outlast hub limit HUB \

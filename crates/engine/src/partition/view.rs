@@ -16,7 +16,7 @@ use crate::partition::listing;
 use crate::partition::outstanding::{self, outbox_page};
 use crate::partition::state::activities::{ActivityRow, DETACHED};
 use crate::partition::state::finished::FinishedRow;
-use crate::partition::state::history::{Audience, events_in_full, past, read_chunk};
+use crate::partition::state::history::{Audience, TaskInputs, events_in_full, full_bytes, past, read_chunk};
 use crate::partition::state::inbox::InboxItem;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::keys;
@@ -263,7 +263,7 @@ pub struct TurnBudget {
 }
 
 impl TurnBudget {
-    /// For a worker that cannot stream history.
+    /// For a worker that cannot stream history. It gets a long history without the inputs of past tasks.
     pub fn inline(item: usize) -> Self {
         Self { item, history: item, events: item }
     }
@@ -288,7 +288,8 @@ pub fn turn_within(
         return Ok(None);
     }
     let row = &instance.row;
-    let (past, past_bytes) = past(&tx, row, budget.history)?;
+    let inputs = if budget.history < budget.item { TaskInputs::Included } else { TaskInputs::Omitted };
+    let (past, past_bytes) = past(&tx, row, budget.history, inputs)?;
     let follows = row.started_at.map(Timestamp::from);
     let started_at = follows.map_or(now, |last| now.max(last.plus(std::time::Duration::from_micros(1))));
     let inline = if past_bytes > budget.history { 0 } else { past_bytes };
@@ -313,7 +314,13 @@ pub fn turn_within(
     }))
 }
 
-/// Bytes of an instance's history and inbox with their payloads. Counting may stop at `enough`. `None` if the
+/// Bytes of an instance's history with all payloads. `None` if it does not exist.
+pub fn history_bytes(rows: &WorkingSet, instance: &InstanceId) -> Result<Option<u64>, Needs> {
+    let tx = Transaction::new(rows);
+    tx.kept::<InstanceRow>(&keys::instance(instance))?.map(|row| full_bytes(&tx, &row)).transpose()
+}
+
+/// Bytes of an instance's history and inbox in a work item. Counting may stop at `enough`. `None` if the
 /// instance has ended or does not exist.
 pub fn turn_bytes(rows: &WorkingSet, instance: &InstanceId, enough: usize) -> Result<Option<usize>, Needs> {
     let tx = Transaction::new(rows);
@@ -323,7 +330,7 @@ pub fn turn_bytes(rows: &WorkingSet, instance: &InstanceId, enough: usize) -> Re
     if enough == 0 {
         return Ok(Some(0));
     }
-    let (_, mut bytes) = past(&tx, &instance.row, 0)?;
+    let (_, mut bytes) = past(&tx, &instance.row, 0, TaskInputs::Omitted)?;
     instance.inbox_queue().scan(&tx, instance.row.inbox, |item| {
         bytes = bytes.saturating_add(whole_bytes(&InboxItem::read(item).event));
         if bytes < enough { ScanControl::Further } else { ScanControl::Enough }

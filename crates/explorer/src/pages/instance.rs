@@ -91,6 +91,15 @@ fn facts(ctx: &Context<'_>, it: &Instance) -> Markup {
             (fact("Created", &exact(&it.created_at)))
             (fact("Last progress", &relative(&it.updated_at, ctx.now)))
             (fact("Duration", &instances::duration(it, ctx.now)))
+            @if let Some(bytes) = it.history_bytes { (fact("History size", &view::format::bytes(bytes))) }
+            @if let Some(size) = &it.work_item {
+                (fact("Work item", &html! {
+                    (view::format::bytes(size.bytes)) " of " (view::format::bytes(size.limit_bytes))
+                    @if let Some(code) = &size.code {
+                        " " (view::badge(Tone::Warning, "Near the limit")) " " (view::code(code))
+                    }
+                }))
+            }
             (fact("Partition", &html! {
                 a href=(topology::partition_url(&ctx.hub, it.partition)) { (ctx.hub) "/" (it.partition) }
             }))

@@ -19,6 +19,8 @@ use crate::problem::Problem;
 use crate::server_errors::unavailable;
 use crate::{convert, cursor};
 
+const SIZES_WITHIN: Duration = Duration::from_secs(3);
+
 impl NodeApi {
     /// Proposes a command to the instance's partition.
     pub(crate) fn ask(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply> {
@@ -39,6 +41,23 @@ impl NodeApi {
             let hub = self.hub(&hub).await?;
             let found = hub.instance(&id, true).await?;
             Ok(to_api_all(&hub, Vec::from_iter(found)).await.pop())
+        })
+    }
+
+    /// Adds an instance's sizes, if its partition's leader answers soon.
+    pub(crate) fn with_sizes(
+        &self,
+        hub: String,
+        id: InstanceId,
+        instance: api::Instance,
+    ) -> Answer<'_, api::Instance> {
+        Box::pin(async move {
+            let hub = self.hub(&hub).await?;
+            let Some(sizes) = hub.check_size(&id, SIZES_WITHIN).await else { return Ok(instance) };
+            let code = sizes.is_near_limit().then(|| codes::NEAR_SIZE_LIMIT.id.to_owned());
+            let bytes = sizes.stored.filter(|_| sizes.limit > sizes.streaming_limit);
+            let work_item = bytes.map(|bytes| api::WorkItemSize { bytes, limit_bytes: sizes.limit, code });
+            Ok(api::Instance { history_bytes: sizes.history, work_item, ..instance })
         })
     }
 

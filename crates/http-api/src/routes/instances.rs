@@ -165,8 +165,12 @@ async fn show(
     read_mode: ReadMode,
 ) -> Result<JsonBody<Instance>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
-    let (found, as_of) = read_mode.read(&app, app.api.instance(path.hub, path.id.clone())).await?;
-    found.map(|instance| JsonBody(Instance { as_of, ..instance })).ok_or_else(|| not_found(&path.id))
+    let (found, as_of) = read_mode.read(&app, app.api.instance(path.hub.clone(), path.id.clone())).await?;
+    let instance = Instance { as_of, ..found.ok_or_else(|| not_found(&path.id))? };
+    if instance.as_of.is_some() {
+        return Ok(JsonBody(instance));
+    }
+    app.api.with_sizes(path.hub, path.id, instance).await.map(JsonBody)
 }
 
 /// Waits for an instance to finish.

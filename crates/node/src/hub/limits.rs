@@ -1,4 +1,4 @@
-//! Changes a hub's limits, and refuses events and signals that exceed its workers' size limit.
+//! Changes a hub's limits, and refuses inputs, events and signals that exceed its workers' size limit.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -6,7 +6,8 @@ use std::time::Duration;
 use engine::catalog::{self, HubLimits, HubView, IdReuse, SetLimits};
 use engine::id::InstanceId;
 use engine::partition::command::{Command, HOLDING_SINCE};
-use partition::dispatch::{SizeCheck, WorkerCoverage};
+use futures_util::future::BoxFuture;
+use partition::dispatch::{HEADROOM_BYTES, ITEM_BYTES_MIN, SizeCheck, WorkerCoverage};
 use partition::messages::Unavailable;
 use partition::query;
 use prost::Message as _;
@@ -18,22 +19,25 @@ use crate::{Hub, HubError, Node};
 
 /// Smaller requests are not checked, because the check costs a query.
 const CHECKED_BYTES_MIN: usize = 16 << 10;
-/// Room for the rest of the work item, and for a few more steps.
-const HEADROOM_BYTES: u64 = 16 << 10;
 /// An unavailable partition is left to the request itself, which may be queued.
 const CHECK_WITHIN: Duration = Duration::from_secs(2);
 
 /// The bytes that a request adds to its target's next work item.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Addition {
-    Event(u64),
-    Signal(u64),
+    Input(usize),
+    Event(usize),
+    Signal(usize),
 }
 
 impl Addition {
     /// `None` for a command that needs no check.
     pub(crate) fn of(command: &Command) -> Option<Self> {
-        let large = |bytes: usize| (bytes >= CHECKED_BYTES_MIN).then_some(bytes as u64);
+        let large = |bytes: usize| (bytes >= CHECKED_BYTES_MIN).then_some(bytes);
+        if let Command::StartOrchestration(start) = command {
+            let bytes = start.input.as_ref()?.len();
+            return (bytes + HEADROOM_BYTES > ITEM_BYTES_MIN as usize).then_some(Self::Input(bytes));
+        }
         if let Command::RaiseEvent(event) = command {
             return large(event.input.as_ref()?.len()).map(Self::Event);
         }
@@ -48,23 +52,30 @@ impl Hub {
         self.limits.lock().unwrap_or_else(PoisonError::into_inner).holds
     }
 
+    /// The sizes of an instance or entity and its workers' limits, if its partition answers in time.
+    pub fn check_size(&self, target: &InstanceId, within: Duration) -> BoxFuture<'_, Option<SizeCheck>> {
+        let size = Some(SizeCheck { target: target.as_str().to_owned(), ..SizeCheck::default() });
+        let query = query::Fitness(WorkerCoverage { size, ..WorkerCoverage::default() });
+        let partition = target.partition(self.partitions());
+        Box::pin(
+            async move { tokio::time::timeout(within, self.query(partition, query)).await.ok()?.ok()?.size },
+        )
+    }
+
     /// Fails if the addition would make the target's work item too large for every known worker.
     pub(crate) async fn check_deliverable(
         &self,
         target: &InstanceId,
         addition: Addition,
     ) -> Result<(), Unavailable> {
-        let size = Some(SizeCheck { target: target.as_str().to_owned(), ..SizeCheck::default() });
-        let query = query::Fitness(WorkerCoverage { size, ..WorkerCoverage::default() });
-        let answer =
-            tokio::time::timeout(CHECK_WITHIN, self.query(target.partition(self.partitions()), query));
-        let Ok(Ok(WorkerCoverage { size: Some(check), .. })) = answer.await else {
-            return Ok(());
-        };
-        let Some(stored) = check.stored.filter(|_| check.limit > 0) else { return Ok(()) };
-        let needed = match addition {
-            Addition::Event(bytes) if bytes + HEADROOM_BYTES <= check.streaming_limit => return Ok(()),
-            Addition::Event(bytes) | Addition::Signal(bytes) => stored.saturating_add(bytes + HEADROOM_BYTES),
+        let check = self.check_size(target, CHECK_WITHIN).await;
+        let Some(check) = check.filter(|it| it.limit > 0) else { return Ok(()) };
+        let (Addition::Input(bytes) | Addition::Event(bytes) | Addition::Signal(bytes)) = addition;
+        let added = (bytes + HEADROOM_BYTES) as u64;
+        let needed = match (addition, check.stored) {
+            (Addition::Event(_), _) if added <= check.streaming_limit => return Ok(()),
+            (Addition::Input(_), _) | (_, None) => added,
+            (Addition::Event(_) | Addition::Signal(_), Some(stored)) => stored.saturating_add(added),
         };
         if needed <= check.limit {
             return Ok(());

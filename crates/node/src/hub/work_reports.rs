@@ -13,7 +13,7 @@ use engine::catalog::{Lease, LeaseChange, Party};
 use engine::id::{HubId, InstanceId, NodeId};
 use futures_util::future::join_all;
 use partition::clock::timestamp;
-use partition::dispatch::{AbandonedItem, ItemStatus, NeededKind, Queue, StandbyGaps, Whose};
+use partition::dispatch::{AbandonedItem, ItemStatus, NeededKind, Queue, SizeCheck, StandbyGaps, Whose};
 use peers::node_calls::{NodeCall, Service};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -53,6 +53,9 @@ pub struct WorkReport {
     /// The id of one held instance.
     #[serde(default)]
     pub held: Option<String>,
+    /// Instances and entities whose work item was recently near the size limit.
+    #[serde(default)]
+    pub large: Vec<String>,
 }
 
 /// A hub's report, with what follows from its lease.
@@ -70,6 +73,8 @@ pub struct HubDiagnosis {
     pub failover: Option<Result<String, Hold>>,
     /// Held and stuck work.
     pub blocked: BlockedWork,
+    /// Instances and entities that are near the size limit now.
+    pub near_limit: Vec<SizeCheck>,
 }
 
 /// The reports of these hubs, in the same order.
@@ -139,6 +144,7 @@ impl WorkReport {
             untaken,
             abandoned,
             held: dispatch.oldest_held(),
+            large: dispatch.recently_large(),
             gaps: lease.map(|lease| dispatch.standby_gaps(&lease)).unwrap_or_default(),
         }
     }
@@ -160,6 +166,7 @@ impl WorkReport {
             (sum.items, sum.most) = (sum.items + it.items, sum.most.max(it.most));
         });
         self.held = self.held.take().or(other.held);
+        merge_by(&mut self.large, other.large, String::clone, |_, _| ());
         for (site, missing) in other.gaps {
             self.gaps.entry(site).or_default().extend(missing);
         }
@@ -216,9 +223,25 @@ impl Node {
             tokio::join!(self.predict_failover(lease, &report), sampled).0
         };
         let examples = timeout(ANSWER_WAIT, hub.find_examples(&mut blocked, report.held.as_deref()));
-        let (failover, _) = tokio::join!(failover, examples);
+        let sizes = join_all(
+            report
+                .large
+                .iter()
+                .filter_map(|id| Some(hub.check_size(&InstanceId::parse(id).ok()?, ANSWER_WAIT)))
+                .collect::<Vec<_>>(),
+        );
+        let (failover, _, sizes) = tokio::join!(failover, examples, sizes);
+        let near_limit = sizes.into_iter().flatten().filter(SizeCheck::is_near_limit).collect();
         report.gaps = gaps;
-        HubDiagnosis { hub: hub.id(), name: hub.name().to_owned(), lease, report, failover, blocked }
+        HubDiagnosis {
+            hub: hub.id(),
+            name: hub.name().to_owned(),
+            lease,
+            report,
+            failover,
+            blocked,
+            near_limit,
+        }
     }
 
     async fn predict_failover(&self, lease: &Lease, report: &WorkReport) -> Option<Result<String, Hold>> {

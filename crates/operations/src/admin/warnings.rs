@@ -14,7 +14,7 @@ use node::hub::blocked::{Blocked, BlockedWork};
 use node::hub::work_reports::HubDiagnosis;
 use node::queued::Queued;
 use partition::dispatch::{AbandonedItem, Kind, Queue};
-use runtime::config::Config;
+use runtime::config::{Config, Value};
 use runtime::observe::{codes, rfc3339};
 
 use super::locks;
@@ -69,6 +69,7 @@ pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
         .into_iter()
         .chain(returned)
         .chain(of_blocked(name, &diagnosis.blocked))
+        .chain(near_limit(diagnosis))
         .chain(unresponsive)
         .chain(super::workers::warnings(diagnosis))
         .collect()
@@ -121,6 +122,19 @@ pub fn of_others(reports: &[Report], nodes: &[NodeView], me: NodeId, now: Timest
     let more = if named.next().is_some() { " and more" } else { "" };
     (!first.is_empty())
         .then(|| warning(&codes::OTHERS_IN_ERROR, format!("errors are reported for {first}{more}")))
+}
+
+fn near_limit(HubDiagnosis { name, near_limit, .. }: &HubDiagnosis) -> Option<Warning> {
+    let limit = near_limit.first()?.limit;
+    let shares = near_limit
+        .iter()
+        .take(NAMES_MAX)
+        .map(|it| format!("{:?} at {}%", it.target, it.stored.unwrap_or(0) * 100 / it.limit));
+    let list = shares.collect::<Vec<_>>().join(", ");
+    Some(warning(
+        &codes::NEAR_SIZE_LIMIT,
+        format!("hub {name}: near the work item limit of {}: {list}", Value::Bytes(limit)),
+    ))
 }
 
 /// Warns about held and stuck work.

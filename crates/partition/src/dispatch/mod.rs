@@ -42,7 +42,7 @@ pub use owner::Owner;
 pub use presence::{Presence, PresenceGuard, Sighting};
 pub use quota::Coordinator;
 pub use shell::{BACKLOG_BYTES_MAX, Claims, Dispatch, Grant, Measure, Reading, Slots, Worker, WorkerStream};
-pub use size::{ITEM_BYTES_MAX, ITEM_BYTES_MIN, SizeCheck, parse_item_bytes};
+pub use size::{HEADROOM_BYTES, ITEM_BYTES_MAX, ITEM_BYTES_MIN, SizeCheck, parse_item_bytes};
 pub use spans::{CommandSpan, HubTracer};
 pub use standby::StandbyGaps;
 pub use token::{Invalid, Task, Token, TokenKey};

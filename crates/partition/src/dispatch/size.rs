@@ -7,6 +7,9 @@ pub const ITEM_BYTES_MIN: u32 = 1 << 20;
 /// The highest limit, also used for workers that accept any size.
 pub const ITEM_BYTES_MAX: u32 = 256 << 20;
 
+/// Room beside a value for the rest of its work item, and for a few more steps.
+pub const HEADROOM_BYTES: usize = 16 << 10;
+
 /// Parses a work item limit: a number of bytes, or a size such as `64MiB`.
 pub fn parse_item_bytes(field: &str, text: &str) -> Result<u32, String> {
     let kind = Kind::Bytes { min: ITEM_BYTES_MIN.into(), max: ITEM_BYTES_MAX.into() };
@@ -46,7 +49,7 @@ pub(super) struct ItemSize {
     pub(super) rest: usize,
 }
 
-/// Asks a partition's leader whether an event or signal could be delivered. The leader fills in the results.
+/// Asks a partition's leader about the sizes of an instance or entity and its workers. It fills in the results.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SizeCheck {
     /// The instance or entity.
@@ -61,4 +64,21 @@ pub struct SizeCheck {
     /// Result: bytes of history and pending events, or of entity state. `None` if the instance is not running.
     #[prost(uint64, optional, tag = "4")]
     pub stored: Option<u64>,
+    /// Result: bytes of the instance's history with all payloads.
+    #[prost(uint64, optional, tag = "5")]
+    pub history: Option<u64>,
+    /// Result: the highest limit that a worker has declared to this node, whether or not it is still connected.
+    #[prost(uint64, tag = "6")]
+    pub declared_limit: u64,
+}
+
+impl SizeCheck {
+    /// Whether the target is close to outgrowing its workers.
+    pub fn is_near_limit(&self) -> bool {
+        self.stored.is_some_and(|stored| is_near_limit(stored, self.limit))
+    }
+}
+
+pub(super) fn is_near_limit(bytes: u64, limit: u64) -> bool {
+    limit > 0 && bytes >= limit / 4 * 3
 }

@@ -46,6 +46,11 @@ const VALUES: &[Column<api::Instance>] = &[
     column("OUTPUT", |it, _| cell::short(&it.output, VALUE_LETTERS_MAX)),
 ];
 
+fn work_item(api::WorkItemSize { bytes, limit_bytes, code }: &api::WorkItemSize) -> String {
+    let warning = code.as_ref().map(|code| format!("; near the limit, see `outlast explain {code}`"));
+    format!("{bytes} of {limit_bytes} bytes{}", warning.unwrap_or_default())
+}
+
 const FIELDS: &[Column<api::Instance>] = &[
     column("ID", |it, _| cell::plain(&it.id)),
     column("NAME", |it, _| cell::plain(&it.name)),
@@ -60,6 +65,8 @@ const FIELDS: &[Column<api::Instance>] = &[
     column("UPDATED", |it, look| cell::time(&it.updated_at, look)),
     column("COMPLETED", |it, look| cell::time(&it.completed_at, look)),
     column("EVENTS", |it, _| cell::plain(&it.history_events)),
+    column("HISTORY SIZE", |it, _| cell::plain(&it.history_bytes.map(|bytes| format!("{bytes} bytes")))),
+    column("WORK ITEM", |it, _| cell::plain(&it.work_item.as_ref().map(work_item))),
     wide("SCHEDULED", |it, look| cell::time(&it.scheduled_at, look)),
     wide("EXECUTION", |it, _| cell::plain(&it.execution)),
     wide("PARTITION", |it, _| cell::plain(&it.partition)),

@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use prost::encoding::decode_varint;
 
-use crate::event::{HistoryEvent, visit_event};
+use crate::event::{EventKind, HistoryEvent, kind_in, visit_event};
 use crate::limits;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::payloads::{PayloadRow, put_in_place};
@@ -23,6 +23,20 @@ use crate::wire;
 pub(crate) const VISIBLE_TAG: u8 = 0x1a;
 /// Field 15, length-delimited: a display-only event.
 pub(crate) const HIDDEN_TAG: u8 = 0x7a;
+
+/// A shorter history is sent unchanged, because copying it is cheaper than filtering it.
+const TRIMMED_HISTORY_BYTES_MIN: usize = 64 << 10;
+/// A shorter event is not worth decoding.
+const TRIMMED_EVENT_BYTES_MIN: usize = 256;
+/// `HistoryEvent` field numbers of scheduled activities and sub-orchestrations, and of entity signals and calls.
+const REQUEST_KINDS: [u32; 4] = [6, 9, 23, 24];
+
+/// Whether a long history includes the inputs of the tasks that it started. No published SDK reads them in replay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TaskInputs {
+    Included,
+    Omitted,
+}
 
 /// Where the history ends.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -211,7 +225,12 @@ fn visible_part(chunk: &Bytes) -> Bytes {
 
 /// The history as sent to workers, and its size. Above `bytes_max` it is never sent in one message, and its large
 /// payloads are not loaded.
-pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loaded<(Vec<Bytes>, usize)> {
+pub(crate) fn past(
+    tx: &Transaction,
+    row: &InstanceRow,
+    bytes_max: usize,
+    inputs: TaskInputs,
+) -> Loaded<(Vec<Bytes>, usize)> {
     let head = row.history.unwrap_or_default();
     let chunks = (0..head.chunks).map(|chunk| keys::history(row.number, chunk));
     if head.chunks > 1 {
@@ -226,6 +245,10 @@ pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loa
         bytes = bytes.saturating_add(whole);
         past.push(chunk);
     }
+    if inputs == TaskInputs::Omitted && bytes >= TRIMMED_HISTORY_BYTES_MIN {
+        past = past.iter().map(without_task_inputs).collect();
+        bytes = past.iter().map(|chunk| whole_bytes(chunk)).sum();
+    }
     if head.naming > 0 && bytes <= bytes_max {
         want_named(tx, &past)?;
         for chunk in &mut past {
@@ -236,6 +259,45 @@ pub(crate) fn past(tx: &Transaction, row: &InstanceRow, bytes_max: usize) -> Loa
         bytes = past.iter().map(Bytes::len).sum();
     }
     Ok((past, bytes))
+}
+
+/// The size of the whole history, with its out-of-line payloads.
+pub(crate) fn full_bytes(tx: &Transaction, row: &InstanceRow) -> Loaded<u64> {
+    match row.history.unwrap_or_default() {
+        HistoryHead { naming: 0, bytes, .. } => Ok(bytes),
+        HistoryHead { chunks, .. } => {
+            let mut chunks = (0..chunks).map(|chunk| keys::history(row.number, chunk));
+            tx.want(chunks.clone())?;
+            chunks.try_fold(0, |sum, key| Ok(sum + whole_bytes(&tx.bytes(&key)?.unwrap_or_default()) as u64))
+        }
+    }
+}
+
+fn without_task_inputs(chunk: &Bytes) -> Bytes {
+    let (mut rest, has_references) = (&chunk[..], has_reference(chunk));
+    let mut trimmed = Vec::with_capacity(chunk.len());
+    while rest.split_off_first().is_some() {
+        let event = wire::take_delimited(&mut rest).expect("a history chunk is read once when it is loaded");
+        let may_be_large = has_references || event.len() >= TRIMMED_EVENT_BYTES_MIN;
+        let shorter = if may_be_large { without_input(event) } else { None };
+        put_event(&mut trimmed, Audience::All, shorter.as_deref().unwrap_or(event));
+    }
+    trimmed.into()
+}
+
+/// `None` unless the event started a task with an input.
+fn without_input(event: &[u8]) -> Option<Vec<u8>> {
+    kind_in(event).filter(|(kind, _)| REQUEST_KINDS.contains(kind))?;
+    let mut event = HistoryEvent::decode(event).ok()?;
+    let input = match &mut event.kind {
+        Some(EventKind::TaskScheduled(it)) => &mut it.input,
+        Some(EventKind::SubOrchestrationInstanceCreated(it)) => &mut it.input,
+        Some(EventKind::EntityOperationSignaled(it)) => &mut it.input,
+        Some(EventKind::EntityOperationCalled(it)) => &mut it.input,
+        Some(_) | None => return None,
+    };
+    input.take()?;
+    Some(event.encode_to_vec())
 }
 
 /// A chunk with its payload references resolved. Other events are copied unchanged.

@@ -22,7 +22,7 @@ use super::parts::{Joined, PartOf, Parts};
 use super::replay_check::{self, Sender};
 use super::tokenless::{self, go, java};
 use super::wire::{ActivityAnswer, TurnAnswer};
-use super::{turn, unregistered};
+use super::{turn, undeliverable, unregistered};
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::status;
@@ -300,7 +300,10 @@ fn invalid(message: &str) -> Status {
     status::invalid(&codes::TOKEN_INVALID, message)
 }
 
-pub(super) async fn answer_with(hub: &Hub, token: &Token, command: Box<Command>) -> Result<(), Status> {
+pub(super) async fn answer_with(hub: &Hub, token: &Token, mut command: Box<Command>) -> Result<(), Status> {
+    if undeliverable::needs_check(&command) {
+        Box::pin(undeliverable::replace_with_failure(hub, token, &mut command)).await;
+    }
     let reply = hub.answer(token, command).await;
     check_reply(hub, token, reply)
 }

@@ -25,7 +25,7 @@ use runtime::observe::codes;
 use tonic::Status;
 
 use super::answers::{QUOTED_CHARS_MAX, abandon as abandon_item, answer_with, give_up, token};
-use super::{turn, unregistered};
+use super::{turn, undeliverable, unregistered};
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::{check, convert, status};
@@ -67,7 +67,10 @@ pub(super) async fn settle(
     }
     let outcome = kept(answer, shared.node.id_reuse_policy(hub));
     match outcome.and_then(|outcome| check_targets(shared.node.gateway().agreed().edition(), outcome)) {
-        Ok(outcome) => upload_payloads(hub, &token, outcome).await,
+        Ok(outcome) => match undeliverable::check_batch(hub, &token, &outcome).await {
+            Ok(()) => upload_payloads(hub, &token, outcome).await,
+            Err(failure) => fail(hub, &token, failure).await,
+        },
         Err(failure) => fail(hub, &token, failure).await,
     }
 }

@@ -3,7 +3,7 @@
 //! - `stream`, `batched`: the published and the batched stream. `other_apps`: admission.
 //! - `result_batches`: the responses of one batched message, grouped by partition.
 //! - `answers`, `batch`: completions. `wire`: decoding. `parts`: chunked responses.
-//! - `turn`, `message_limit`: validation and limits.
+//! - `turn`, `message_limit`, `undeliverable`: validation and limits.
 //! - `token_recovery`, `invalid_utf8`: responses that cannot be decoded.
 //! - `unregistered`: tasks that a worker has not registered. `replay_check`: signs of incompatible code.
 //! - `tokenless` (Java, Go), `dapr`, `dotnet`, `older_form`: SDK compatibility.
@@ -28,6 +28,7 @@ pub(super) mod stream;
 pub(super) mod token_recovery;
 mod tokenless;
 mod turn;
+mod undeliverable;
 mod unregistered;
 mod wire;
 

@@ -22,6 +22,7 @@ mod ownership;
 mod reassignment;
 mod rejections;
 mod restrictions;
+mod sizes;
 mod status;
 mod sticky;
 mod takeover;
@@ -186,6 +187,7 @@ pub(super) struct Matcher {
     rejecting: BTreeMap<StreamId, Duration>,
     /// The size limit of the last worker that disconnected.
     last_size_limit: Option<SizeLimit>,
+    sizes: sizes::Sizes,
     /// Other nodes dispatch to the same workers.
     is_shared: bool,
     /// Invariant: the number of detached `streams`.
@@ -372,6 +374,7 @@ impl Matcher {
         limits: PerKind<u32>,
         concurrency_max: u32,
     ) -> StreamId {
+        self.sizes.note_worker(profile.size);
         let class = self.lanes.join_class(profile);
         let id = self.streams.insert(Stream { class, limits, concurrency_max, ..Stream::default() });
         self.mark(id);

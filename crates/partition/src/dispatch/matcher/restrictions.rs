@@ -64,6 +64,7 @@ impl Matcher {
 
     /// Fills in the limits of the partition's workers or, while it has none, of the last one that left.
     pub(super) fn report_size_limits(&self, partition: PartitionId, check: &mut SizeCheck) {
+        check.declared_limit = self.sizes.declared_limit as u64;
         let connected = self.lanes.size_limits(&self.whose(partition, Kind::Turn, ""));
         let last = self.last_size_limit.filter(|_| connected.is_empty());
         for limit in connected.into_iter().chain(last) {

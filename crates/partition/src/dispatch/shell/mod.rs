@@ -416,6 +416,11 @@ impl Dispatch {
         self.lock().matcher.oldest_held()
     }
 
+    /// Ids of the latest instances and entities whose work item was near its worker's size limit.
+    pub fn recently_large(&self) -> Vec<String> {
+        self.lock().matcher.recently_large()
+    }
+
     /// The label of each unresponsive worker, and how long it has owed a response.
     pub fn unresponsive_workers(&self) -> Vec<(String, Duration)> {
         let inner = self.lock();

@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use engine::event::{EventKind, HistoryEvent, kind_in};
+use engine::event::{EventKind, FailureDetails, HistoryEvent, kind_in};
 use engine::id::{EntityId, Epoch, HubId, LogId};
-use engine::partition::command::{Command, MarkEntityStuck, MarkStuck};
+use engine::partition::command::{
+    Command, CompleteEntityBatch, MarkEntityStuck, MarkStuck, OperationResult, TokenEpoch,
+};
 use engine::partition::view;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
@@ -18,8 +20,9 @@ use runtime::hex;
 
 pub use self::past::Past;
 use super::matcher::Assignment;
-use super::size::ItemSize;
+use super::size::{HEADROOM_BYTES, ItemSize};
 use super::token::{TEXT_BYTES_MAX, Task, TokenRef};
+use crate::messages::Unavailable;
 
 // Field numbers of `orchestrator_service.proto`.
 const WORK_ITEM_ORCHESTRATOR: u32 = 1;
@@ -42,6 +45,7 @@ const ACTIVITY_INSTANCE: u32 = 4;
 const ACTIVITY_TASK: u32 = 5;
 const ACTIVITY_TRACE: u32 = 6;
 const ACTIVITY_TAGS: u32 = 7;
+const EVENT_ENTITY_CALL: u32 = 24;
 
 /// `entityParameters` (field 5) with a reorder window (field 1) of zero.
 const ENTITY_PARAMETERS: [u8; 4] = [0x2a, 2, 0x0a, 0];
@@ -181,6 +185,29 @@ impl Item {
         };
         let (instance, execution) = (instance.to_owned(), execution.as_str().to_owned());
         Command::MarkStuck(MarkStuck { instance, execution, activity, reason })
+    }
+
+    /// The command that fails an entity call which does not fit beside the state, if smaller operations would.
+    pub(super) fn fail_large_call(&self, bytes: usize, bytes_max: usize) -> Option<Command> {
+        let Self::Batch(batch, epoch) = self else { return None };
+        let (kind, _) = kind_in(batch.operations.first()?)?;
+        if kind != EVENT_ENTITY_CALL
+            || batch.state.as_ref().map_or(0, String::len) + HEADROOM_BYTES > bytes_max
+        {
+            return None;
+        }
+        let message = Unavailable::Undeliverable { bytes, bytes_max }.to_string();
+        let failure = Some(FailureDetails::new("PayloadTooLarge", message));
+        Some(Command::CompleteEntityBatch(CompleteEntityBatch {
+            entity: batch.entity.as_str().to_owned(),
+            execution: batch.execution.clone(),
+            epoch: TokenEpoch { lineage: epoch.lineage.0, lease: epoch.lease.0, term: epoch.term },
+            turn: batch.turn,
+            delivered: 1,
+            results: vec![OperationResult { output: None, failure }],
+            keeps_state: true,
+            ..CompleteEntityBatch::default()
+        }))
     }
 
     /// Splits the size that [`Self::encode`] found too large.

@@ -15,7 +15,7 @@ super::codes! { WORK_CODES
     }
     Warning WORK_ITEM_TOO_LARGE "OL-3003" "work item is too large" {
         "An instance's history and pending events, or the payloads of an activity or entity, exceed the limit of every connected worker that could run them. The limit is 4 MiB unless the worker, its SDK, the task hub or `work.item_bytes_max` sets another."
-        "An instance is marked stuck and loses no data (OL-3009). An entity is marked stuck and calls to it fail (OL-3016). An activity fails with this reason. Other work is not affected."
+        "An instance is marked stuck and loses no data (OL-3009). An entity is marked stuck and calls to it fail (OL-3016), unless only one call is too large. An activity fails with this reason. An operation that produces a single value above the limit fails with `PayloadTooLarge`. Other work is not affected."
         "Raise the workers' gRPC limit (`max_receive_message_length`) and declare it with `outlast hub limit HUB --max-work-item SIZE`, use a worker that streams history in chunks, or use continue-as-new and pass references instead of data. Then run `outlast instance resume ID` or `outlast entity resume ID`. If the activity failed its instance, run `outlast instance rewind ID`."
     }
     Warning REDELIVERED_TOO_OFTEN "OL-3004" "work item exceeded its delivery limit" {

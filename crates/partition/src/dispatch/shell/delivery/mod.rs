@@ -18,6 +18,7 @@ use super::Dispatch;
 use crate::dispatch::lanes::StreamId;
 use crate::dispatch::matcher::Assignment;
 use crate::dispatch::offer::{Kind, PerKind, Work};
+use crate::dispatch::size::is_near_limit;
 use crate::dispatch::token::TokenRef;
 use crate::dispatch::work_item::{self, Encoded, Item, Past};
 
@@ -110,13 +111,26 @@ impl Grant {
                     return None;
                 }
                 let reason = work_item::too_large(bytes, bytes_max);
-                return Some(self.refuse(&item, &codes::WORK_ITEM_TOO_LARGE, reason));
+                let stuck = self.refuse(&item, &codes::WORK_ITEM_TOO_LARGE, reason);
+                return Some(item.fail_large_call(bytes, bytes_max).unwrap_or(stuck));
             }
         };
+        self.warn_if_large(token.instance, bytes.len());
         if let (true, Some(route)) = (self.hand_out(&item, &token, past), &self.route) {
             route.send(bytes);
         }
         None
+    }
+
+    fn warn_if_large(&self, instance: &str, bytes: usize) {
+        let (code, limit) = (&codes::NEAR_SIZE_LIMIT, self.bytes_max());
+        let can_grow = self.assignment.work.kind() != Kind::Activity;
+        if can_grow
+            && is_near_limit(bytes as u64, limit as u64)
+            && self.dispatch.lock().matcher.note_large(instance)
+        {
+            tracing::warn!(code = code.id, instance, bytes, limit, "{}", code.title);
+        }
     }
 
     /// Marks the item as sent. `false` if it is no longer wanted.
