@@ -4,6 +4,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::path::PathBuf;
 use std::process::Command;
 
 use base64_simd::STANDARD;
@@ -31,7 +32,7 @@ pub(crate) struct Store {
     protocol: Protocol,
     address: String,
     _program: Program,
-    _directory: Scratch,
+    directory: Scratch,
 }
 
 impl Store {
@@ -55,13 +56,27 @@ impl Store {
         store
     }
 
+    /// Puts `tests/stores/proxy.py` in front of moto. Also returns the file with its CA.
+    pub(crate) fn behind_proxy(&self) -> (Self, PathBuf) {
+        let mut python = Command::new(given("OUTLAST_STORES").join("venv/bin/python"));
+        python.env_clear().env("AWS_EC2_METADATA_DISABLED", "true");
+        python.args([
+            "-u",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores/proxy.py"),
+            self.address.as_str(),
+        ]);
+        let proxy = Self::start(Protocol::S3, python, "the proxy listens");
+        let authority = proxy.directory.join("ca.pem");
+        (proxy, authority)
+    }
+
     /// Appends a port to `command`, runs it, and waits for a line containing `ready`.
     fn start(protocol: Protocol, mut command: Command, ready: &str) -> Self {
         let (address, directory) = (free(), Scratch::new());
         let (_, port) = address.split_once(':').expect("an address has a port");
         let mut program = Program::start(command.arg(port).current_dir(directory.join(".")));
         program.wait_for("the store is ready", |line| line.contains(ready).then_some(()));
-        Self { protocol, address, _program: program, _directory: directory }
+        Self { protocol, address, _program: program, directory }
     }
 
     /// The bucket, as `object_store` addresses it.

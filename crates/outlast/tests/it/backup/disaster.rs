@@ -48,9 +48,12 @@ fn orders_are_restored_from_s3() {
 }
 
 #[test]
-fn orders_are_restored_from_azure_blob_storage() {
-    let store = Store::azure();
-    let access = store.credentials().into_iter().chain([("AZURE_STORAGE_ENDPOINT", store.endpoint())]);
+fn orders_are_restored_from_an_encrypted_backup_in_azure_blob_storage() {
+    let (store, scratch) = (Store::azure(), Scratch::new());
+    let [(_, account), (_, key)] = store.credentials();
+    let connection = format!("AccountName={account};AccountKey={key};BlobEndpoint={};", store.endpoint());
+    let access =
+        [("AZURE_STORAGE_CONNECTION_STRING", connection), encryption::key_file(&scratch.join("keys"), "a")];
     survives_the_loss_of_all_data(&store.url(), settings(access));
 }
 

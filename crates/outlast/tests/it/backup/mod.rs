@@ -4,6 +4,7 @@ mod clustered;
 mod damage;
 mod directory;
 mod disaster;
+mod encryption;
 mod linked;
 mod replace;
 mod store_faults;
@@ -87,6 +88,12 @@ fn objects(store: &Path, folder: &str) -> Vec<PathBuf> {
         paths
     };
     list(list(store.join("data"))[0].join("1/0").join(folder))
+}
+
+/// A running node never sees the file half written.
+fn replace_file(file: &Path, text: &str) {
+    let new = file.with_extension("new");
+    std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, file)).expect("the directory is writable");
 }
 
 /// Replaces an object by a named pipe, on which a reader blocks. The returned function puts the object back.

@@ -130,3 +130,77 @@ fn writes_go_on_during_an_outage_and_only_a_long_one_leaves_a_gap() {
     assert_eq!(instances(&server, "before"), ["first"]);
     assert_eq!(instances(&server, "after"), ["first", "long", "lost", "short"]);
 }
+
+#[test]
+fn a_locked_bucket_works_through_a_proxy_with_a_private_ca_and_without_deletes() {
+    let (scratch, moto) = (Scratch::new(), Store::s3());
+    let ((proxy, authority), credentials) = (moto.behind_proxy(), scratch.join("credentials"));
+    let file = ("OUTLAST_BACKUP__CREDENTIALS_FILE", credentials.display().to_string());
+    let mut server = Server::start_with(&scratch.join("data"), settings([file]));
+    let plain = proxy.endpoint();
+    let configure = |change: &str| {
+        let (tls, via, authority) =
+            (plain.replace("http", "https"), plain.replace("//", "//ops:hunter2@"), authority.display());
+        let text = format!(
+            "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=hunter2\nAWS_ENDPOINT_URL={tls}\nAWS_CA_BUNDLE={authority}\n\
+             HTTPS_PROXY={via}\nHTTP_PROXY={via}\nNO_PROXY=\n{change}"
+        );
+        replace_file(&credentials, &text);
+    };
+    run(&server, "hub create orders --partitions 1");
+    let enable = "backup enable orders --to s3://locked/prod";
+    for (change, code, cause) in [
+        ("AWS_CA_BUNDLE=", "OL-6003", "name the store's CA"),
+        (format!("HTTPS_PROXY={plain}").as_str(), "OL-6003", "proxy authorization required"),
+        ("AWS_REQUEST_CHECKSUM_CALCULATION=when_required", "OL-6003", "A checksum is required"),
+        ("AWS_HTTP2_ONLY=true", "OL-6002", "AWS_HTTP2_ONLY is not supported"),
+    ] {
+        configure(&format!("{change}\nAWS_MAX_ATTEMPTS=1"));
+        let output = refused(&server, enable, code);
+        assert!(output.contains(cause) && !output.contains("hunter2"), "{output}");
+    }
+    configure(&format!("AWS_ENDPOINT_URL={plain}"));
+    refused(&server, "backup list orders --from s3://absent", "NoSuchBucket");
+    run(&server, enable);
+    configure("AWS_ACCESS_KEY_ID=append-only");
+    run(&server, &format!("{enable} --keep 9d"));
+    start(&server, "orders", "first");
+    create(&server, "orders");
+    run(&server, "backup verify orders");
+    run(&server, "hub restore orders --as copy --no-preview --yes");
+    assert_eq!(instances(&server, "copy"), ["first"]);
+    assert!(!server.log().contains("hunter2"));
+}
+
+#[test]
+fn a_restore_pauses_for_its_store_and_lets_others_pass() {
+    let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let page = &objects(&store, "pages")[0];
+    let unblock = block_reads(page);
+    let waiting = server.outlast(&words("hub restore orders --as copy --no-preview --yes"));
+    server.ask_until(&words("backup restores"), |it| {
+        it["restores"][0]["progress"]["total_bytes"].as_u64() > Some(0)
+    });
+    run(&server, "hub create other --partitions 1");
+    run(&server, &format!("backup enable other --to {}", file_url(&scratch.join("other"))));
+    create(&server, "other");
+    run(&server, "hub restore other --as passed --yes");
+    let wait_for_pause = |server: &Server, cause: &str| {
+        server.ask_until(&words("backup restores"), |it| {
+            let job = &it["restores"][0];
+            job["state"] == "staging" && job["error"]["detail"].as_str().is_some_and(|it| it.contains(cause))
+        });
+        assert!(server.get("/metrics").contains("OL-6041"));
+    };
+    wait_for_pause(&server, "does not answer");
+
+    server.signal("STOP");
+    unblock();
+    std::fs::rename(&store, store.with_extension("real")).unwrap();
+    outage(&store, || {
+        server.kill_and_restart();
+        wait_for_pause(&server, "is unavailable");
+    });
+    waiting.succeeded();
+    assert_eq!(instances(&server, "copy"), ["first"]);
+}

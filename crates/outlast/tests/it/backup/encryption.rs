@@ -1,0 +1,58 @@
+//! Client-side encryption: enabling it on an existing archive, rotation, and clusters with the wrong key.
+
+use super::*;
+
+fn write_keys(file: &Path, digits: &[&str]) {
+    replace_file(file, &Vec::from_iter(digits.iter().map(|it| it.repeat(64))).join("\n"));
+}
+
+/// Creates a key file, and returns the setting that names it.
+pub(super) fn key_file(file: &Path, digit: &str) -> (&'static str, String) {
+    write_keys(file, &[digit]);
+    ("OUTLAST_BACKUP__ENCRYPTION_KEY_FILE", file.display().to_string())
+}
+
+fn key_id(server: &Server) -> String {
+    let status =
+        server.ask_until(&words("backup status orders"), |it| it["hubs"][0]["encryption_key"].is_string());
+    status["hubs"][0]["encryption_key"].as_str().expect("a text").to_owned()
+}
+
+#[test]
+fn an_archive_is_encrypted_and_rotated_and_only_its_key_restores_it() {
+    const SECRET: &str = "qZ7kPw3XvJ9mT2yB";
+    let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    server.stop();
+    let (keys, other_keys, url) = (scratch.join("keys"), scratch.join("other-keys"), file_url(&store));
+    let server = Server::start_with(&scratch.join("data"), settings([key_file(&keys, "a")]));
+    start(&server, "orders", SECRET);
+    create(&server, "orders");
+    let retired = key_id(&server);
+
+    write_keys(&keys, &["b"]);
+    start(&server, "orders", "second");
+    assert!(refused(&server, "backup create orders", "OL-6040").contains(&retired));
+    refused(&server, "backup verify orders", "OL-6040");
+    wait_for_problem(&server, &json!("OL-6040"));
+    write_keys(&keys, &["b", "a"]);
+    wait_for_problem(&server, &Value::Null);
+    create(&server, "orders");
+    assert_ne!(key_id(&server), retired);
+    assert_eq!(objects(&store, "snapshots").len(), 1, "a wrong key is not healed like damage");
+    server.kill();
+    Program::start(Command::new("grep").args(["-r", SECRET]).arg(&store)).failed_with(1);
+
+    let other = Server::start_with(&scratch.join("other"), settings([key_file(&other_keys, "a")]));
+    for command in [
+        "cluster restore --yes",
+        "hub restore orders --as copy --yes",
+        "backup list orders",
+        "link create orders",
+    ] {
+        refused(&other, &format!("{command} --from {url}"), "OL-6040");
+    }
+    refused(&other, &format!("backup enable --default --to {url}"), "OL-6040");
+    write_keys(&other_keys, &["b"]);
+    run(&other, &format!("cluster restore --from {url} --yes"));
+    assert_eq!(instances(&other, "orders"), ["first", SECRET, "second"]);
+}
