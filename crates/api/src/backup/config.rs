@@ -110,6 +110,9 @@ pub struct HubBackupStatus {
     /// Absent if the store did not respond in time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification: Option<BackupVerification>,
+    /// ID of the key that encrypts new objects. Absent if there is none, or if the node cannot confirm it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption_key: Option<String>,
 }
 
 /// The last verification of an archive.

@@ -12,6 +12,7 @@ mod events;
 mod freeze;
 mod host;
 mod instance;
+mod key_check;
 mod link;
 mod manage;
 mod object_stores;
@@ -131,6 +132,7 @@ pub fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: String) 
     });
     coordinator::spawn(service, tasks);
     verify::spawn(service, tasks);
+    key_check::spawn(service, tasks);
     restore::spawn(service, tasks);
     link::spawn(service, tasks, listens);
     tasks.spawn("shutdown of backup", service, |service, _| async move {

@@ -11,7 +11,7 @@ use engine::catalog::HubView;
 use engine::catalog::backup::{RestoreJob, RestoreStage, Transferred};
 use futures_util::future::BoxFuture;
 use procedures::OperationError;
-use runtime::observe::codes::Code;
+use runtime::observe::codes::{self, Code};
 
 use super::{BackupService, RestorePoint, Selector};
 
@@ -89,12 +89,13 @@ impl BackupService {
     /// Reports a hub that cannot be read as a problem, so that it does not hide the others.
     pub fn report_status<'a>(&'a self, view: &'a HubView) -> BoxFuture<'a, HubBackupStatus> {
         Box::pin(async move {
-            let (status, verification) =
-                tokio::join!(biased; super::status(&self.node, &view.name), self.last_verification(view));
+            let (status, verification, key) = tokio::join!(biased; super::status(&self.node, &view.name), self.last_verification(view), self.stores.check_key(&view.backup.url));
             let (rpo, freezes, problem) = match status {
                 Ok(status) => (status.rpo, Vec::from_iter(status.freezes), status.problem),
                 Err(error) => (None, Vec::new(), Some((error.code(), error.to_string()))),
             };
+            let problem = problem.filter(|(code, _)| key.is_ok() || **code != codes::BACKUP_LAGGING);
+            let problem = problem.or_else(|| Some((&codes::BACKUP_KEY, key.clone().err()?)));
             let config = Some(&view.backup).filter(|it| it.is_enabled());
             HubBackupStatus {
                 hub: view.name.clone(),
@@ -105,6 +106,7 @@ impl BackupService {
                 freezes,
                 problem: problem.map(|(code, detail)| warning(code, detail)),
                 verification,
+                encryption_key: key.unwrap_or_default(),
             }
         })
     }

@@ -13,6 +13,7 @@ const STATUS: &[Column<api::HubBackupStatus>] = &[
     column("HUB", |it, _| cell::plain(&it.hub)),
     column("LOCATION", |it, _| cell::plain(&it.url.as_deref().unwrap_or("disabled"))),
     wide("ARCHIVE", |it, _| cell::plain(&it.archive)),
+    wide("KEY", |it, _| cell::plain(&it.encryption_key)),
     column("KEEP", |it, _| cell::plain(&it.keep_days.map(|days| format!("{days}d")))),
     column("RPO", |it, _| or_unknown(it, it.rpo_ms.map(|millis| format!("{}s", millis.div_ceil(1_000))))),
     column("VERIFIED", |it, look| or_unknown(it, it.verification.as_ref().map(|last| verified(last, look)))),

@@ -131,6 +131,7 @@ impl BackupService {
                 .filter(|id| !id.is_empty())
                 .unwrap_or_else(|| hex::encode(self.stores.nonce()));
             let bucket = self.stores.bucket(&url)?;
+            self.stores.client(&url)?.current_key().await?;
             let store = LinkStore::new(bucket.clone(), hub);
             let record = Box::pin(self.joining_record((&bucket, &store), hub, archive, &cluster)).await?;
             let config = LinkConfig { cluster, lease_ms: record.lease_ms };
@@ -276,6 +277,8 @@ impl BackupService {
         if record.state() == State::FailingOver {
             return Ok(link);
         }
+        // Without the key, the standby would take over with less than the store holds.
+        self.stores.client(&link.row.url)?.current_key().await?;
         for id in bucket.archive_ids().await? {
             let (archive, it) = match bucket.open(&id).await {
                 Err(Error::Corrupt { .. } | Error::Newer(_)) => continue,
@@ -287,7 +290,9 @@ impl BackupService {
             if is_newer && it.hub.name == hub && record.is_owned_by(&it.cluster, it.lineage) {
                 match Timeline::load(&archive).await?.cut(None).await {
                     Ok(_) => (record.archive, record.highest_lineage) = (id, highest),
-                    Err(why @ (Error::Unavailable(_) | Error::Denied(_))) => return Err(why.into()),
+                    Err(why @ (Error::Unavailable(_) | Error::Denied(_) | Error::Key(_))) => {
+                        return Err(why.into());
+                    }
                     Err(_) => {}
                 }
             }
