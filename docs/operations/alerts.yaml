@@ -237,7 +237,7 @@ groups:
           summary: "The backup of task hub {{ $labels.hub }} has a new gap"
           next: "outlast backup list {{ $labels.hub }}; outlast explain OL-6014"
       - alert: OutlastBackupBroken
-        expr: max by (hub, code) (outlast_backup_problem{code=~"OL-6008|OL-6015|OL-6016"}) > 0
+        expr: max by (hub, code) (outlast_backup_problem{code=~"OL-6008|OL-6015|OL-6016|OL-6040|OL-6041"}) > 0
         labels: { severity: critical }
         annotations:
           summary: "The backup of task hub {{ $labels.hub }} failed verification, or another cluster uses it"
