@@ -78,7 +78,10 @@ impl Call {
             None => Principal::Local,
             // Boxed, so that open listeners do not pay for the size of this future.
             Some(connection) => Principal::Known(
-                Box::pin(connection.identify(metadata.as_ref())).await.map_err(status::unproved)?,
+                Box::pin(connection.identify(metadata.as_ref()))
+                    .await
+                    .inspect_err(|_| peer.liveness.on_unauthenticated(rpc))
+                    .map_err(status::unproved)?,
             ),
         };
         let mut call = Self { shared, rpc, metadata, principal, peer, unread, connection, hub_name: None };
@@ -106,13 +109,19 @@ impl Call {
     /// Checks that the call's credential is still valid.
     pub(super) fn recheck_credential(&self) -> Result<(), Status> {
         let Some(connection) = &self.connection else { return Ok(()) };
-        connection.recheck(self.metadata.as_ref()).map(drop).map_err(status::unproved)
+        let checked = connection.recheck(self.metadata.as_ref()).map(drop);
+        checked.inspect_err(|_| self.peer.liveness.on_unauthenticated(self.rpc)).map_err(status::unproved)
+    }
+
+    /// Whether the caller's credential is an OIDC token, which can expire but cannot be revoked.
+    pub(super) fn has_jwt(&self) -> bool {
+        matches!(&self.principal, Principal::Known(known) if !known.oidc_grants.is_empty())
     }
 
     /// Resolves to an error status when the caller loses access. Used by long-lived calls.
     pub(super) fn until_over(&self) -> impl Future<Output = Status> + Send + 'static {
         let (connection, principal) = (self.connection.clone(), self.principal.clone());
-        let is_jwt = matches!(&principal, Principal::Known(known) if !known.oidc_grants.is_empty());
+        let is_jwt = self.has_jwt();
         async move {
             match (connection, principal) {
                 (Some(connection), Principal::Known(known)) => {

@@ -21,8 +21,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
+use super::proxies::Inspected;
 use super::serve::{Options, Phase};
 use super::service::TaskHubService;
+use super::workers::retention::OpenConnection;
 use crate::auth::ListenerAuth;
 
 /// Concurrent connections. Further ones wait in the accept queue.
@@ -112,10 +114,12 @@ async fn connection(stream: impl AsyncRead + AsyncWrite + Unpin, service: TaskHu
     let (mut stopping, has_peers) = (false, shared.node.is_one_of_several());
     let begun = NewCalls::default();
     let builder = builder(begun.clone(), &shared.options);
-    let stream = Corked::new(stream);
+    let peer = Arc::clone(&service.peer);
+    let stream = Corked::new(Inspected::new(stream, Arc::clone(&peer)));
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream.clone()), service));
     // Dropped with the connection, since their responses could not be delivered.
     let mut calls = FuturesUnordered::new();
+    let _open = OpenConnection(peer);
     let mut idle_timer = Some(Box::pin(tokio::time::sleep(FIRST_CALL_WAIT)));
     let rounds = outlast_proto::in_rounds(|context| {
         // Send the requests of all these calls to the partitions in one batch.

@@ -1,6 +1,6 @@
 //! The gRPC protocol of the Durable Task SDKs.
 //!
-//! - `serve`: listeners, health and reflection. `connection`: one HTTP/2 connection.
+//! - `serve`: listeners, health and reflection. `connection`: one HTTP/2 connection. `proxies`: their detection.
 //! - `service`: routing. [`rpc`](self): the methods and their permissions.
 //! - `unary`: unary bodies. `compression`: compressed requests. `codec`: pre-encoded stream messages.
 //! - `call`: handler context. `status`: error mapping.
@@ -23,6 +23,7 @@ mod history;
 mod hubs;
 mod instances;
 mod peer;
+mod proxies;
 mod query;
 mod queued;
 mod rerun;

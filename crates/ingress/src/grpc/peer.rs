@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 
 use super::workers::Latest;
+use super::workers::retention::Liveness;
 
 /// Shared by the calls of one connection.
 #[derive(Debug, Default)]
@@ -12,4 +13,5 @@ pub(super) struct Peer {
     /// It has opened a work item stream with Dapr's capabilities. Its responses may not show that.
     pub(super) is_dapr: AtomicBool,
     pub(super) latest: Latest,
+    pub(super) liveness: Liveness,
 }

@@ -24,6 +24,7 @@ mod go;
 mod limits;
 mod other_apps;
 mod payloads;
+mod retention;
 mod whole;
 
 use node::cluster::Place;

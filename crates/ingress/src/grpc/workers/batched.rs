@@ -243,6 +243,11 @@ impl Work {
         let (mut items, mut bytes) = (Vec::new(), 0);
         while outgoing.len() + bytes < BATCH_BYTES {
             match Pin::new(&mut self.items).poll_next(context) {
+                // The worker may keep what was taken for it, so it must receive that first.
+                Poll::Ready(Some(Err(why))) if !items.is_empty() => {
+                    self.failed = Some(why);
+                    break;
+                }
                 Poll::Ready(Some(item)) => {
                     let item = item?;
                     bytes += prost::encoding::bytes::encoded_len(ITEMS, &item);

@@ -1,6 +1,7 @@
 //! Worker calls: the work item stream and completions.
 //!
 //! - `stream`, `batched`: the published and the batched stream. `other_apps`: admission.
+//! - `retention`: running work after its stream has ended.
 //! - `result_batches`: the responses of one batched message, grouped by partition.
 //! - `answers`, `batch`: completions. `wire`: decoding. `parts`: chunked responses.
 //! - `turn`, `message_limit`, `undeliverable`: validation and limits.
@@ -23,6 +24,7 @@ mod other_apps;
 pub(super) mod parts;
 mod replay_check;
 mod result_batches;
+pub(super) mod retention;
 pub(super) mod standby;
 pub(super) mod stream;
 pub(super) mod token_recovery;

@@ -1,19 +1,18 @@
 //! A worker's work item stream, with pings while it is idle.
 //!
-//! The stream is the worker's lease: when it ends, the worker's items are reassigned.
+//! When it ends, the worker's turns are reassigned, and `retention` decides about its other items.
 
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use engine::limits::NAME_BYTES_MAX;
 use outlast_proto::{Keep, durable_task as proto};
 use partition::dispatch::{Filter, Names, Past, PerKind, Worker};
-use peers::work::Items;
 use runtime::observe::codes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -23,6 +22,7 @@ use tonic::{Code, Status};
 
 use super::dapr::work_items::DaprWorker;
 use super::other_apps::{self, AdmittedWorker};
+use super::retention::{Attachment, StreamEnd};
 use super::tokenless::Tokenless;
 use super::{dotnet, item_size, older_form};
 use crate::grpc::call::{Call, is_rust_sdk};
@@ -31,8 +31,13 @@ use crate::grpc::status;
 
 /// Interval between idle checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Idle checks before a ping: 20 to 25 seconds. Workers disconnect after 120.
-const IDLE_CHECKS: u32 = 5;
+/// Workers disconnect after 120 idle seconds.
+const PING_AFTER: Duration = Duration::from_secs(24);
+/// A proxy that ends an idle stream makes its worker look dead, so running work gets frequent pings.
+const PROXIED_POLL_INTERVAL: Duration = Duration::from_secs(2);
+const PROXIED_TOKENLESS_PING_AFTER: Duration = Duration::from_secs(8);
+/// Lets a worker read its last items before an error status, which may make its gRPC library discard them.
+const READ_WAIT: Duration = Duration::from_millis(500);
 /// `WorkItem { healthPing: HealthPing {} }`.
 pub(super) const PING: &[u8] = &[0x22, 0];
 /// Streams per hub. Each uses several kilobytes even if it is never read.
@@ -57,6 +62,7 @@ pub(super) async fn open(
     let dapr = DaprWorker::of(&call, &request);
     let request = without_empty_filters(request, &call.metadata);
     let mut worker = worker(request, (call.site()?.to_owned(), call.app()?.to_owned()))?;
+    worker.label = call.describe_worker();
     worker.item_bytes_max = item_size::limit_of(&call)?.or(default_limit);
     if keeps && worker.past == Past::Streamed {
         let keeps_short = call.metadata.get(Keep::SHORT_HEADER).is_some_and(|value| value == "v1");
@@ -85,24 +91,27 @@ pub(super) async fn open(
     let reservation = reservation
         .ok_or_else(|| too_many("this task hub has reached its size limit for worker filters".into()))?;
     let (shared, over) = (Arc::clone(&call.shared), call.until_over());
-    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    let lost_access = if call.has_jwt() { StreamEnd::TokenExpired } else { StreamEnd::Dismissed };
+    let attachment = Attachment::new(&call, Arc::clone(&hub), hub.connect(worker.clone()));
+    let mut ticker =
+        tokio::time::interval(if attachment.is_proxied() { PROXIED_POLL_INTERVAL } else { POLL_INTERVAL });
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     Ok(WorkItems {
-        items: hub.connect(worker.clone()),
+        attachment: Some(attachment),
         guest: AdmittedWorker { hub, worker, clock },
         tokenless,
         dapr,
         read,
         idle_check: ticker,
-        idle_checks: 0,
+        idle: Duration::ZERO,
         ending: Box::pin(async move {
             tokio::select! {
                 biased;
-                status = shared.until_disconnect(Phase::Draining) => status,
-                status = over => status,
+                status = shared.until_disconnect(Phase::Draining) => (status, StreamEnd::Dismissed),
+                status = over => (status, lost_access),
             }
         }),
-        ended: false,
+        last_status: None,
         _permit: reservation,
     })
 }
@@ -180,7 +189,8 @@ fn names(filters: impl Iterator<Item = (String, Vec<String>)>) -> Result<Names, 
 
 /// The work items of one worker.
 pub(in crate::grpc) struct WorkItems {
-    items: Items,
+    /// `None` once the stream is ending.
+    attachment: Option<Attachment>,
     guest: AdmittedWorker,
     /// Set if the worker's SDK has no completion tokens.
     tokenless: Option<Tokenless>,
@@ -188,37 +198,31 @@ pub(in crate::grpc) struct WorkItems {
     /// Adapts an item to the worker's SDK.
     read: fn(Bytes) -> Bytes,
     idle_check: Interval,
-    idle_checks: u32,
+    idle: Duration,
     /// Resolves when the node stops or stops serving, or the worker loses access.
-    ending: Pin<Box<dyn Future<Output = Status> + Send>>,
-    ended: bool,
+    ending: Pin<Box<dyn Future<Output = (Status, StreamEnd)> + Send>>,
+    /// Sent at the next tick of `idle_check`.
+    last_status: Option<Status>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl WorkItems {
     /// Stops assigning new items to the worker.
     pub(super) fn stop_deliveries(&self) {
-        self.items.stop_deliveries();
+        self.attachment.iter().for_each(|attachment| attachment.items.stop_deliveries());
     }
-}
 
-impl Stream for WorkItems {
-    type Item = Result<Bytes, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.ended {
-            return Poll::Ready(None);
-        }
+    /// The next item or ping, or why the stream must end.
+    fn poll_attached(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, (Status, StreamEnd)>> {
+        let Some(attachment) = &mut self.attachment else { return Poll::Pending };
         if let Poll::Ready(why) = self.ending.as_mut().poll(context) {
-            self.ended = true;
-            return Poll::Ready(Some(Err(why)));
+            return Poll::Ready(Err(why));
         }
-        while let Poll::Ready(item) = self.items.poll_next(context) {
+        while let Poll::Ready(item) = attachment.items.poll_next(context) {
             let Some(item) = item else {
-                self.ended = true;
                 let gone =
                     status::coded(&codes::UNAVAILABLE, Code::Unavailable, "the task hub has been closed");
-                return Poll::Ready(Some(Err(gone)));
+                return Poll::Ready(Err((gone, StreamEnd::Dismissed)));
             };
             let item = (self.read)(item);
             let item = match (&self.tokenless, self.dapr) {
@@ -227,36 +231,66 @@ impl Stream for WorkItems {
                 (Some(tokenless), _) => tokenless.put_into(item),
             };
             if let Some(item) = item {
-                self.idle_checks = 0;
-                return Poll::Ready(Some(Ok(item)));
+                attachment.on_sent();
+                self.idle = Duration::ZERO;
+                return Poll::Ready(Ok(item));
             }
         }
         while self.idle_check.poll_tick(context).is_ready() {
             if self.guest.is_refused()
-                && self.items.are_answered()
+                && attachment.items.are_answered()
                 && let Err(why) = self.guest.receive()
             {
-                self.ended = true;
-                return Poll::Ready(Some(Err(why)));
+                return Poll::Ready(Err((why, StreamEnd::Dismissed)));
             }
-            self.idle_checks += 1;
-            // Tokenless SDKs do not support pings, and log a warning for each. Dapr 1.18 drops its stream on a ping,
-            // which would run its activities again.
-            if is_ping_due(self.idle_checks)
-                && self.tokenless.is_none()
-                && self.dapr != Some(DaprWorker::Presumed)
+            self.idle += self.idle_check.period();
+            // Tokenless SDKs log a warning for each ping, so they get one only to protect running work.
+            let ping_after = match (attachment.items.running() > 0, attachment.is_proxied(), &self.tokenless)
             {
-                self.idle_checks = 0;
+                (true, true, None) => PROXIED_POLL_INTERVAL,
+                (true, true, Some(_)) => PROXIED_TOKENLESS_PING_AFTER,
+                (true, false, _) | (false, _, None) => PING_AFTER,
+                (false, _, Some(_)) => continue,
+            };
+            // Dapr 1.18 drops its stream on a ping.
+            if self.idle >= ping_after && self.dapr != Some(DaprWorker::Presumed) {
+                self.idle = Duration::ZERO;
                 let ping = if self.dapr == Some(DaprWorker::Declared) { DaprWorker::PING } else { PING };
-                return Poll::Ready(Some(Ok(Bytes::from_static(ping))));
+                return Poll::Ready(Ok(Bytes::from_static(ping)));
             }
         }
         Poll::Pending
     }
 }
 
-fn is_ping_due(idle_checks: u32) -> bool {
-    idle_checks >= IDLE_CHECKS
+impl Stream for WorkItems {
+    type Item = Result<Bytes, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.attachment.is_some() {
+            let (why, end) = match ready!(self.poll_attached(context)) {
+                Ok(item) => return Poll::Ready(Some(Ok(item))),
+                Err(ended) => ended,
+            };
+            let may_discard = self.attachment.as_ref().is_some_and(Attachment::may_discard_unread);
+            self.attachment.take().into_iter().for_each(|attachment| attachment.end(end));
+            if end != StreamEnd::TokenExpired || !may_discard {
+                return Poll::Ready(Some(Err(why)));
+            }
+            self.last_status = Some(why);
+            self.idle_check.reset_after(READ_WAIT);
+        }
+        if self.last_status.is_some() {
+            ready!(self.idle_check.poll_tick(context));
+        }
+        Poll::Ready(self.last_status.take().map(Err))
+    }
+}
+
+impl Drop for WorkItems {
+    fn drop(&mut self) {
+        self.attachment.take().into_iter().for_each(|attachment| attachment.end(StreamEnd::Closed));
+    }
 }
 
 #[cfg(test)]
@@ -270,16 +304,6 @@ mod tests {
         let item = proto::WorkItem::decode(PING).expect("a work item");
         assert_eq!(item.request, Some(proto::work_item::Request::HealthPing(proto::HealthPing {})));
         assert_eq!(item.completion_token, "");
-    }
-
-    #[test]
-    fn a_quiet_worker_is_pinged_after_20_to_25_seconds() {
-        let checks = (1..).find(|checks| is_ping_due(*checks)).expect("it is pinged");
-        // The first check is at most one interval after the last item.
-        assert_eq!(
-            (POLL_INTERVAL * (checks - 1), POLL_INTERVAL * checks),
-            (Duration::from_secs(20), Duration::from_secs(25))
-        );
     }
 
     #[test]

@@ -1,0 +1,280 @@
+//! Leaves a worker its activities and entity batches after its stream has ended, while its connection lives.
+//!
+//! SDKs close the stream but not the connection to stop gracefully or to reconnect. No SDK acknowledges an item, so
+//! each wait is bounded unless the worker is known to have received everything.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::Hub;
+use partition::dispatch::{RETENTION_SINCE, UNCONFIRMED_MAX};
+use peers::work::{Items, token_of};
+use tokio::sync::watch;
+
+use crate::grpc::call::{Call, is_rust_sdk};
+use crate::grpc::peer::Peer;
+use crate::grpc::proxies;
+use crate::grpc::rpc::Rpc;
+use crate::grpc::serve::{Phase, Shared};
+
+/// An item sent this shortly before a worker closed its stream may not have been read.
+const TRANSIT: Duration = Duration::from_secs(2);
+/// The wait for work that may well be lost.
+const DOUBTFUL_MAX: Duration = Duration::from_secs(30);
+/// The Go SDK either reconnects at once, or has cancelled its activities.
+const GO_RECONNECT_MAX: Duration = Duration::from_secs(3);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// What a connection shows about its workers.
+#[derive(Debug, Default)]
+pub(in crate::grpc) struct Liveness(watch::Sender<Signs>);
+
+#[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
+struct Signs {
+    is_proxy: bool,
+    is_closed: bool,
+    streams_opened: u64,
+    streams_ended: u64,
+    /// Calls that failed authentication, and the responses to work items among them.
+    rejected_calls: u64,
+    rejected_results: u64,
+}
+
+impl Liveness {
+    pub(in crate::grpc) fn set_proxy(&self, is_proxy: bool) {
+        self.0.send_modify(|signs| signs.is_proxy = is_proxy);
+    }
+
+    pub(in crate::grpc) fn on_unauthenticated(&self, rpc: Rpc) {
+        let is_result = matches!(
+            rpc,
+            Rpc::CompleteActivityTask
+                | Rpc::CompleteEntityTask
+                | Rpc::AbandonTaskActivityWorkItem
+                | Rpc::AbandonTaskEntityWorkItem
+        );
+        self.0.send_modify(|signs| {
+            signs.rejected_calls += 1;
+            signs.rejected_results += u64::from(is_result);
+        });
+    }
+
+    fn signs(&self) -> Signs {
+        *self.0.borrow()
+    }
+}
+
+/// Marks a connection as closed when dropped, which must happen before its streams are.
+pub(in crate::grpc) struct OpenConnection(pub(in crate::grpc) Arc<Peer>);
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        self.0.liveness.0.send_modify(|signs| signs.is_closed = true);
+    }
+}
+
+/// Why a stream ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StreamEnd {
+    /// By the worker or a proxy.
+    Closed,
+    /// By the server, after everything that it had sent.
+    TokenExpired,
+    /// The worker cannot respond through this node any more.
+    Dismissed,
+}
+
+/// When an SDK finishes the work of an ended stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Finishes {
+    Always,
+    IfItReconnects,
+    /// It stops gracefully with its stream open, so closing that is an abort.
+    IfServerEnded,
+    Never,
+}
+
+/// The facts that decide how long an ended stream keeps its work.
+#[derive(Debug, Clone, Copy)]
+struct Terms {
+    finishes: Finishes,
+    /// `work.proxy_grace`, if the worker is behind a proxy.
+    proxy_grace: Option<Duration>,
+    end: StreamEnd,
+    /// From its last item to its end.
+    idle: Duration,
+    /// `rejected_results` as of the stream's start; the rest as of its end.
+    before: Signs,
+}
+
+impl Terms {
+    /// The longest wait for the worker's next result.
+    fn wait_max(&self, now: Signs) -> Duration {
+        let is_expired = self.end == StreamEnd::TokenExpired;
+        let is_dropped =
+            self.finishes == Finishes::Never || self.finishes == Finishes::IfServerEnded && !is_expired;
+        if is_dropped || self.end == StreamEnd::Dismissed {
+            return Duration::ZERO;
+        }
+        if let Some(grace) = self.proxy_grace {
+            return if is_expired { grace.max(UNCONFIRMED_MAX) } else { grace };
+        }
+        let has_reconnected = now.streams_opened > self.before.streams_opened;
+        let is_locked_out = now.rejected_calls > self.before.rejected_calls && !has_reconnected;
+        let has_stream = now.streams_opened > now.streams_ended;
+        // Another stream keeps the connection open, so its close will not reveal an unread item.
+        let may_hide_loss = !is_expired && self.idle < TRANSIT && has_stream;
+        if now.is_closed {
+            Duration::ZERO
+        } else if self.finishes == Finishes::IfItReconnects && !has_reconnected && !has_stream {
+            GO_RECONNECT_MAX
+        } else if now.rejected_results > self.before.rejected_results || is_locked_out || may_hide_loss {
+            DOUBTFUL_MAX
+        } else if is_expired && has_reconnected {
+            Duration::MAX
+        } else {
+            UNCONFIRMED_MAX
+        }
+    }
+}
+
+/// A worker's attachment to dispatch, which may outlive its stream.
+pub(super) struct Attachment {
+    pub(super) items: Items,
+    hub: Arc<Hub>,
+    shared: Arc<Shared>,
+    peer: Arc<Peer>,
+    terms: Terms,
+    sent_at: Duration,
+}
+
+impl Attachment {
+    pub(super) fn new(call: &Call, hub: Arc<Hub>, items: Items) -> Self {
+        let finishes = if call.metadata.contains_key("outlast-keeps-work") {
+            Finishes::IfServerEnded
+        } else if is_rust_sdk(&call.metadata) || call.metadata.contains_key("outlast-history") {
+            // Earlier Rust SDKs and the Durable Functions provider discard queued items with their stream.
+            Finishes::Never
+        } else if call.is_go() {
+            Finishes::IfItReconnects
+        } else {
+            Finishes::Always
+        };
+        call.peer.liveness.0.send_modify(|signs| signs.streams_opened += 1);
+        let before = call.peer.liveness.signs();
+        let is_proxied = before.is_proxy || proxies::is_forwarded(&call.metadata);
+        if is_proxied {
+            items.expect_responses_anywhere();
+        }
+        let proxy_grace = is_proxied.then(|| call.shared.node.config().work.proxy_grace);
+        let terms = Terms { finishes, proxy_grace, end: StreamEnd::Closed, idle: Duration::ZERO, before };
+        let (shared, peer) = (Arc::clone(&call.shared), Arc::clone(&call.peer));
+        Self { items, hub, shared, peer, terms, sent_at: Duration::ZERO }
+    }
+
+    pub(super) fn is_proxied(&self) -> bool {
+        self.terms.proxy_grace.is_some()
+    }
+
+    /// Whether the worker's SDK may discard items that it has not read when its stream ends.
+    pub(super) fn may_discard_unread(&self) -> bool {
+        matches!(self.terms.finishes, Finishes::Always | Finishes::IfItReconnects)
+    }
+
+    pub(super) fn on_sent(&mut self) {
+        if self.may_discard_unread() {
+            self.sent_at = self.now();
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.shared.node.platform().clock.monotonic()
+    }
+
+    /// Disconnects the worker, now or once it has finished its running work.
+    pub(super) fn end(mut self, end: StreamEnd) {
+        self.peer.liveness.0.send_modify(|signs| signs.streams_ended += 1);
+        let signs = self.peer.liveness.signs();
+        let before = Signs { rejected_results: self.terms.before.rejected_results, ..signs };
+        self.terms = Terms { end, idle: self.now().saturating_sub(self.sent_at), before, ..self.terms };
+        let node = &self.shared.node;
+        let is_supported = !node.is_one_of_several() || node.gateway().agreed().edition() >= RETENTION_SINCE;
+        if is_supported
+            && !self.terms.wait_max(signs).is_zero()
+            && self.items.running() > 0
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            self.items.detach();
+            runtime.spawn(self.retain());
+        }
+    }
+
+    async fn retain(mut self) {
+        let (shared, mut changes) = (Arc::clone(&self.shared), self.peer.liveness.0.subscribe());
+        let mut dismissed = pin!(shared.until_disconnect(Phase::Draining));
+        let (mut held, mut since) = (self.items.running(), self.now());
+        loop {
+            let (running, now) = (self.items.running(), self.now());
+            if running < held {
+                (held, since) = (running, now);
+            }
+            // The last results may not have reached their leaders yet.
+            let limit = if running == 0 { DOUBTFUL_MAX } else { Duration::MAX };
+            if now.saturating_sub(since) >= self.terms.wait_max(self.peer.liveness.signs()).min(limit) {
+                return;
+            }
+            tokio::select! {
+                biased;
+                _ = &mut dismissed => return,
+                unsent = poll_fn(|context| self.items.poll_next(context)) => {
+                    let Some(unsent) = unsent else { return };
+                    token_of(&unsent, self.hub.dispatch()).iter().for_each(|token| self.hub.abandoned(token));
+                }
+                _ = tokio::time::timeout(CHECK_EVERY, changes.changed()) => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_follows_the_evidence_that_the_worker_has_its_work() {
+        let open = Signs::default();
+        let (closed, back) = (Signs { is_closed: true, ..open }, Signs { streams_opened: 1, ..open });
+        let stopped = Terms {
+            finishes: Finishes::Always,
+            proxy_grace: None,
+            end: StreamEnd::Closed,
+            idle: Duration::ZERO,
+            before: open,
+        };
+        let expired = Terms { end: StreamEnd::TokenExpired, ..stopped };
+        let go = Terms { finishes: Finishes::IfItReconnects, idle: TRANSIT, ..stopped };
+        for (terms, signs, wait) in [
+            (stopped, open, UNCONFIRMED_MAX),
+            (stopped, closed, Duration::ZERO),
+            (stopped, back, DOUBTFUL_MAX),
+            (go, open, GO_RECONNECT_MAX),
+            (go, back, UNCONFIRMED_MAX),
+            (expired, Signs { rejected_calls: 1, ..back }, Duration::MAX),
+            (expired, Signs { rejected_calls: 1, ..open }, DOUBTFUL_MAX),
+            (expired, Signs { rejected_results: 1, ..back }, DOUBTFUL_MAX),
+            (expired, Signs { is_closed: true, ..back }, Duration::ZERO),
+            (Terms { end: StreamEnd::Dismissed, ..stopped }, back, Duration::ZERO),
+            (Terms { finishes: Finishes::IfServerEnded, ..stopped }, open, Duration::ZERO),
+            (Terms { finishes: Finishes::IfServerEnded, ..expired }, back, Duration::MAX),
+            (Terms { finishes: Finishes::Never, ..expired }, back, Duration::ZERO),
+            (Terms { proxy_grace: Some(Duration::ZERO), ..stopped }, open, Duration::ZERO),
+            (Terms { proxy_grace: Some(TRANSIT), ..stopped }, closed, TRANSIT),
+            (Terms { proxy_grace: Some(Duration::ZERO), ..expired }, closed, UNCONFIRMED_MAX),
+        ] {
+            assert_eq!(terms.wait_max(signs), wait, "{terms:?} {signs:?}");
+        }
+    }
+}
