@@ -34,6 +34,7 @@ mod namespaces;
 mod open;
 mod operator;
 mod payloads;
+mod planned;
 mod program;
 mod python;
 mod recovery;

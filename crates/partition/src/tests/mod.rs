@@ -2,6 +2,7 @@
 //! threads.
 
 mod backpressure;
+mod earlier_terms;
 mod editions;
 mod halting;
 mod joining;

@@ -8,11 +8,15 @@ import socket
 import ssl
 import subprocess
 import sys
+import threading
 import urllib.request
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode, urljoin
 from urllib.request import Request
+
+import grpc
+from durabletask.worker import TaskHubGrpcWorker
 
 import otlp
 import traced
@@ -113,6 +117,41 @@ def check_traced_worker(token: str, collector: otlp.Receiver) -> None:
     until("the trace arrives", lambda: expected <= {span.name for span in collector.spans if span.trace == trace})
 
 
+def check_renewal(provider: Provider) -> None:
+    """An activity outlasts the token that opened its stream, and runs once."""
+    lasting, runs, streams, finish = provider.token(), [], [], threading.Event()
+
+    def authorize(context: Any, done: Any) -> None:
+        token = lasting
+        if context.method_name == "GetWorkItems":
+            streams.append(len(runs))
+            token = lasting if runs else provider.token(seconds=2 + len(streams))
+        done([("authorization", f"Bearer {token}"), ("taskhub", "orders")], None)
+
+    def export(_context: Any, name: str) -> None:
+        runs.append(name)
+        if name == "long":
+            finish.wait(DEADLINE)
+
+    def report(context: Any, name: str) -> Any:
+        yield context.call_activity(export, input=name)
+
+    tls = grpc.ssl_channel_credentials(Path(CA).read_bytes())
+    credentials = grpc.composite_channel_credentials(tls, grpc.metadata_call_credentials(authorize))
+    _, client = traced.connect(GRPC, "orders", lasting, CA)
+    with grpc.secure_channel(GRPC, credentials) as channel, TaskHubGrpcWorker(channel=channel) as worker:
+        worker.add_orchestrator(report)
+        worker.add_activity(export)
+        long = client.schedule_new_orchestration(report, input="long")
+        worker.start()
+        until("the worker reconnects while the activity runs", lambda: any(streams))
+        short = client.schedule_new_orchestration(report, input="short")
+        client.wait_for_orchestration_completion(short, timeout=DEADLINE)
+        finish.set()
+        client.wait_for_orchestration_completion(long, timeout=DEADLINE)
+    assert runs == ["long", "short"], runs
+
+
 def check_explorer() -> None:
     browser = Browser()
     browser.open("instances?hub=orders")
@@ -173,6 +212,7 @@ def main() -> None:
         check_tls_1_2()
         check_tokens(provider)
         check_traced_worker(provider.token(), collector)
+        check_renewal(provider)
         check_explorer()
         check_audit(node, provider.token("staff"))
         token = check_rotation_and_outage(node, provider)
