@@ -68,6 +68,7 @@ const EXAMPLES: &[&str] = &[
     "outlast backup create orders",
     "outlast backup list orders",
     "outlast backup verify orders",
+    "outlast backup expire orders --dry-run",
     "outlast backup diff orders --at '1h ago'",
     "outlast link create orders --from s3://backups/outlast",
     "outlast link switchover orders",

@@ -41,6 +41,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
                 &archives.as_ref().map_or_else(|it| view::problem(it), |it| ranges(ctx, it)),
             ))
         }
+        @if let Some(list) = archives.as_ref().ok().filter(|it| it.history.len() > 1) {
+            (view::card("History", &history_table(list)))
+        }
         (view::card("Restores", &restores.map_or_else(|it| view::problem(&it), |it| restore_table(ctx, &it))))
     };
     let buttons = html! {
@@ -104,6 +107,21 @@ fn ranges(ctx: &Context<'_>, list: &ArchiveList) -> Markup {
             ))
         }
     }
+}
+
+fn history_table(list: &ArchiveList) -> Markup {
+    let rows = html! {
+        @for it in list.history.iter().rev() {
+            tr {
+                td { (exact(&it.at)) } td { (it.cause) } td { code { (it.archive) } } td { code { (it.cluster) } }
+                td {
+                    @if let Some(parent) = &it.parent { code { (parent) } }
+                    @if let Some(at) = &it.restored_to { " at " (exact(at)) }
+                }
+            }
+        }
+    };
+    view::table(&["Time", "Event", "Archive", "Cluster", "Data from"], &rows)
 }
 
 fn restore_table(ctx: &Context<'_>, list: &RestoreList) -> Markup {

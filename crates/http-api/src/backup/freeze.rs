@@ -49,7 +49,7 @@ async fn freeze(
 
 /// Resumes a frozen task hub.
 ///
-/// The first thaw after a cluster restore needs attestation by a recovery admin. Any other thaw needs an operator.
+/// A thaw that takes over from another cluster needs attestation by a recovery admin. Any other thaw needs an operator.
 #[route(
     post, path = "/api/v1/hubs/{hub}/thaw",
     tag = "backup", operation_id = "thawHub",
@@ -73,7 +73,7 @@ async fn thaw(
             app.allow(Action::Administer, Resource::Hub(&hub))?;
         }
         check_confirmed(&plan, &query)?;
-        Box::pin(service.thaw(&plan, app.caller()?.name())).await.map_err(partly_applied)?;
+        Box::pin(service.thaw(&plan, query.force, app.caller()?.name())).await.map_err(partly_applied)?;
     }
     Ok(JsonBody(FreezeReceipt {
         schema: SCHEMA,
@@ -81,8 +81,9 @@ async fn thaw(
         reasons: Vec::from_iter(plan.reasons),
         under_replicated: plan.under_replicated,
         supersedes: plan.supersedes.map(|origin| origin.archive),
+        blocker_ends_in_ms: plan.blocker.as_ref().and_then(|it| it.ends_in?.as_millis().try_into().ok()),
+        blocker: plan.blocker.map(|it| it.why),
         applied,
-        ..FreezeReceipt::default()
     }))
 }
 
@@ -93,6 +94,12 @@ fn check_confirmed(plan: &Thaw, query: &ThawQuery) -> Result<(), Problem> {
             "thawing {name:?} takes it over from its source cluster; if that cluster cannot run, set attest_source_dead"
         );
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
+    }
+    if let Some(blocker) = plan.blocker.as_ref().filter(|_| !query.force) {
+        return Err(Problem::new(
+            &codes::SOURCE_MAY_RUN,
+            format!("cannot take over {name:?}: {}", blocker.why),
+        ));
     }
     if plan.under_replicated > 0 && !query.accept_single_copy {
         let detail = format!(

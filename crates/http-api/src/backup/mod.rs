@@ -4,6 +4,7 @@
 //! it can copy a hub's data out, or read another hub's archive.
 
 mod config;
+mod expiry;
 mod freeze;
 mod inspect;
 mod restores;
@@ -28,6 +29,7 @@ use super::route_table::Route;
 pub(super) fn routes() -> Vec<Route> {
     [
         config::routes(),
+        expiry::routes(),
         freeze::routes(),
         inspect::routes(),
         restores::routes(),

@@ -10,7 +10,7 @@ use api::{
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::AdminOp;
-use operations::backup::restore::{ClusterRequest, HubsRequest, Prepared, Target};
+use operations::backup::restore::{ClusterRequest, HubsRequest, Prepared, Purpose, Target};
 use operations::backup::{Selector, report};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
@@ -61,8 +61,13 @@ async fn plan_hubs(State(app): State<App>, Json(request): Json<RestoreRequest>) 
         .at
         .filter(|at| is_relative(at))
         .map(|at| Vec::from_iter(at.split_whitespace()).join(" "));
-    let request =
-        HubsRequest { hubs, relative, preview: !request.no_preview, by: app.caller()?.name().to_owned() };
+    let request = HubsRequest {
+        hubs,
+        relative,
+        preview: !request.no_preview,
+        purpose: if request.rehearsal { Purpose::Rehearsal } else { Purpose::Hub },
+        by: app.caller()?.name().to_owned(),
+    };
     tasks::start(&app, |service, meter| async move { Ok(service.review_hubs(request, meter).await?) })
 }
 
@@ -102,7 +107,7 @@ fn targets(hubs: Vec<RestoreTarget>, source: &Selector) -> Result<Vec<(Selector,
     responses((status = 202, body = BackupTask))
 )]
 async fn plan_cluster(State(app): State<App>, Json(request): Json<ClusterRestoreRequest>) -> Started {
-    let ClusterRestoreRequest { from, at, cluster, skip, with_credentials, .. } = request;
+    let ClusterRestoreRequest { from, at, cluster, skip, with_credentials, rehearsal } = request;
     app.allow(Action::Recover, Resource::Node)?;
     if with_credentials {
         app.allow(Action::Secure, Resource::Node)?;
@@ -113,6 +118,7 @@ async fn plan_cluster(State(app): State<App>, Json(request): Json<ClusterRestore
         at: restore_time(at.as_deref(), app.api.wall())?,
         skip,
         with_credentials,
+        purpose: if rehearsal { Purpose::Rehearsal } else { Purpose::Cluster },
     };
     tasks::start(&app, |service, _| async move { Ok(service.review_cluster(&request).await?) })
 }

@@ -149,7 +149,7 @@ pub(super) fn problem(
     if status.state.config.link.is_none()
         && status.state.freezes.iter().any(|reason| reason == FROZEN_SUPERSEDED)
     {
-        return Some((&codes::HUB_SUPERSEDED, "a restored cluster has claimed its archive".to_owned()));
+        return Some((&codes::HUB_SUPERSEDED, "its history names a later owner".to_owned()));
     }
     let cause = Some(progress.error.clone()).filter(|error| !error.is_empty()).or(late)?;
     let code = match (progress.is_forked, status.has_open_gap()) {

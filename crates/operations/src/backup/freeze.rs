@@ -4,20 +4,24 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use archive::link::frozen_by;
-use archive::objects::Claim;
 use engine::catalog::backup::{Origin, RestoreJob};
 use engine::catalog::recovery::RecoveryJob;
 use engine::catalog::{AdminOp, HubView};
 use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation};
 use futures_util::future::BoxFuture;
+use node::Hub;
 use node::catalog::access::audit_event;
 use node::catalog::layout::VotersOf;
 use procedures::OperationError;
+use runtime::observe::codes;
 
+use super::history::{Blocker, Ownership};
 use super::{BackupService, require_edition};
 
 /// How long a leader has to report its voters.
 const VOTERS_WAIT: Duration = Duration::from_secs(3);
+/// Writes never wait for the store, so neither does a thaw that takes nothing over.
+const HISTORY_WAIT: Duration = Duration::from_secs(3);
 
 /// What a thaw would do, and what the operator must confirm first.
 #[derive(Debug)]
@@ -30,6 +34,8 @@ pub struct Thaw {
     pub under_replicated: usize,
     /// The source that this hub takes over. The operator must attest that its cluster is dead.
     pub supersedes: Option<Origin>,
+    /// Why that cluster may be running. The operator must override this explicitly.
+    pub blocker: Option<Blocker>,
 }
 
 impl BackupService {
@@ -47,12 +53,12 @@ impl BackupService {
     pub fn plan_thaw<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Thaw, OperationError>> {
         Box::pin(async move {
             require_edition(&self.node).await?;
-            // Jobs first: if one has ended by now, the name no longer leads to the hub that it replaced.
-            let jobs = self.node.catalog().backups().await?.restores;
             let recoveries = self.node.catalog().recoveries().await?;
             let (view, hub) = self.node.current_hub(name).await?;
             let reasons: BTreeSet<String> =
                 hub.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes).collect();
+            // After the freezes, so that none is newer than this list. `thaw` notices a replacement that has ended.
+            let jobs = self.node.catalog().backups().await?.restores;
             if reasons.contains(FROZEN_SUPERSEDED) {
                 return Err(OperationError::Superseded(name.to_owned()));
             }
@@ -82,12 +88,21 @@ impl BackupService {
                     hub.partition_ids().filter(|it| voters(*it) < view.replicas_min as usize).count();
             }
             let supersedes = view.origin.clone().filter(|origin| origin.supersedes && is_restored);
-            Ok(Thaw { view, reasons, under_replicated, supersedes })
+            let blocker = match &supersedes {
+                Some(origin) => self.check_takeover(&view, origin).await?,
+                None => None,
+            };
+            Ok(Thaw { view, reasons, under_replicated, supersedes, blocker })
         })
     }
 
-    /// Executes a plan that the operator has confirmed.
-    pub fn thaw<'a>(&'a self, plan: &'a Thaw, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
+    /// Executes a plan that the operator has confirmed. With `force`, a takeover does not need to write to the store.
+    pub fn thaw<'a>(
+        &'a self,
+        plan: &'a Thaw,
+        force: bool,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             let name = &plan.view.name;
             let (view, hub) = self.node.current_hub(name).await?;
@@ -97,22 +112,25 @@ impl BackupService {
                 )));
             }
             let attested = if plan.supersedes.is_some() { "; source cluster attested dead" } else { "" };
+            let forced = if force { "; forced" } else { "" };
             let reasons = Vec::from_iter(plan.reasons.iter().cloned()).join(",");
             let detail =
-                format!("{reasons}; {} partitions under-replicated{attested}", plan.under_replicated);
+                format!("{reasons}; {} partitions under-replicated{attested}{forced}", plan.under_replicated);
             self.node.catalog().record_audit_event(by, audit_event(AdminOp::ThawHub, name, &detail)).await?;
             if let Some(origin) = &plan.supersedes {
-                let claim = Claim { by: blake3::hash(&view.key).to_string(), at: self.now().into() };
-                let (archive, _) = self.stores.bucket(&origin.url)?.open(&origin.archive).await?;
-                if archive.supersede(&claim).await?.by != claim.by {
+                match Box::pin(self.take_over(&view, &hub, origin, plan.blocker.as_ref())).await {
+                    // The ownership watcher writes the record once the store accepts it.
+                    Err(OperationError::Archive(why)) if force => {
+                        tracing::warn!(code = codes::SOURCE_MAY_RUN.id, hub = name, %why, "a takeover may not be recorded yet");
+                        hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
+                    }
+                    outcome => outcome?,
+                }
+            } else if view.backup.is_enabled() {
+                let check = self.stores.check_ownership(&view, &view.backup.url);
+                if let Ok(Ok(Ownership::Superseded)) = tokio::time::timeout(HISTORY_WAIT, check).await {
                     return Err(OperationError::Superseded(name.clone()));
                 }
-                // Before the first write, so that the hub never runs without its backup.
-                if view.backup.is_enabled() {
-                    self.stores.describe(&view).await?;
-                }
-                hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
-                self.stores.publish_catalog(Some(&view.backup.url)).await?;
             }
             for reason in &plan.reasons {
                 hub.maintain_all(&Operation::Thaw(reason.clone())).await?;
@@ -120,12 +138,42 @@ impl BackupService {
             Ok(())
         })
     }
+
+    /// Fences the source and starts the hub's backup.
+    async fn take_over(
+        &self,
+        view: &HubView,
+        hub: &Hub,
+        origin: &Origin,
+        blocker: Option<&Blocker>,
+    ) -> Result<(), OperationError> {
+        let (forced, configure) =
+            (blocker.and_then(|it| it.head.as_deref()), Operation::Configure(view.backup.clone()));
+        if let Some(Blocker { why, head: None, .. }) = blocker {
+            return Err(archive::Error::Unavailable(why.clone()).into());
+        }
+        match self.stores.record_ownership(view, origin.taken_url(), forced).await? {
+            Ownership::Recorded => {}
+            Ownership::Superseded => return Err(OperationError::Superseded(view.name.clone())),
+            Ownership::Undecided => {
+                return Err(OperationError::RestoreRefused(format!(
+                    "task hub {:?} was changed meanwhile; repeat the command",
+                    view.name
+                )));
+            }
+        }
+        // Before the first write, so that the hub never runs without its backup.
+        if view.backup.is_enabled() {
+            self.stores.describe(view).await?;
+        }
+        hub.maintain_all(&configure).await?;
+        self.stores.publish_catalog(Some(&view.backup.url)).await
+    }
 }
 
-/// The freeze of a restore may be cleared once that restore has ended, also if its receipt is gone.
+/// The freeze of a restore may be cleared unless that restore is running. A recovered catalog may not know it at all.
 fn may_clear(reason: &str, jobs: &[RestoreJob]) -> bool {
-    let has_ended =
-        |id| jobs.iter().find(|job| job.id >= id).is_some_and(|job| job.id > id || !job.is_running());
+    let has_ended = |id| !jobs.iter().any(|job| job.id == id && job.is_running());
     [FROZEN_MANUALLY, FROZEN_RESTORED].contains(&reason)
         || RestoreJob::frozen_by(reason).is_some_and(has_ended)
 }
@@ -137,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thaw_never_clears_the_freeze_of_a_running_or_unseen_restore() {
+    fn a_thaw_never_clears_the_freeze_of_a_running_restore() {
         let jobs = [(5, Done), (6, Staging)].map(|(id, it)| RestoreJob {
             id,
             stage: it.into(),
@@ -147,7 +195,7 @@ mod tests {
             ["manual", "restored", "restore-2", "restore-5", "restore-6", "restore-7", "superseded"];
         assert_eq!(
             reasons.map(|reason| may_clear(reason, &jobs)),
-            [true, true, true, true, false, false, false]
+            [true, true, true, true, false, true, false]
         );
     }
 }

@@ -51,6 +51,7 @@ impl ObjectStores {
                     "the retention period must be 1 to {KEEP_DAYS_MAX} days"
                 )));
             }
+            self.check_not_rehearsed(location.url()).await?;
             let bucket = self.bucket(location.url())?;
             if let Some(directory) = location.directory()
                 && std::path::absolute(&self.node.config().node.data_dir)

@@ -10,6 +10,7 @@ mod coordinator;
 mod diff;
 mod events;
 mod freeze;
+mod history;
 mod host;
 mod instance;
 mod key_check;
@@ -42,6 +43,7 @@ use tokio::sync::{Semaphore, watch};
 pub(crate) use blocking::off_runtime;
 pub use diff::{DiffTarget, SAMPLES};
 pub use freeze::Thaw;
+pub use history::{Blocker, HubHistory};
 pub(crate) use host::JobHost;
 pub use instance::InstanceRequest;
 pub use manage::{HubBackup, set_backup, status};
@@ -131,6 +133,7 @@ pub fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: String) 
         archiver::run_hub(Arc::clone(&shared), hub)
     });
     coordinator::spawn(service, tasks);
+    history::spawn(service, tasks);
     verify::spawn(service, tasks);
     key_check::spawn(service, tasks);
     restore::spawn(service, tasks);

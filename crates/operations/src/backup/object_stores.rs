@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use archive::history::HubNames;
 use archive::{Archive, Bucket, retention};
 use bytes::Bytes;
 use engine::catalog::HubView;
@@ -18,6 +19,7 @@ use super::{TRANSFERS_MAX, off_runtime, store};
 #[derive(Debug)]
 pub struct ObjectStores {
     pub(super) node: Arc<Node>,
+    pub(super) hub_names: HubNames,
     clients: store::Stores,
     stagings: Semaphore,
     staging_locks: Mutex<BTreeMap<Group, Arc<tokio::sync::Mutex<()>>>>,
@@ -28,6 +30,7 @@ impl ObjectStores {
     pub fn new(node: Arc<Node>) -> Arc<Self> {
         Arc::new(Self {
             node,
+            hub_names: HubNames::default(),
             clients: store::Stores::default(),
             stagings: Semaphore::new(TRANSFERS_MAX),
             staging_locks: Mutex::default(),
@@ -90,8 +93,11 @@ impl ObjectStores {
 
     /// Best effort, so that read-only credentials suffice. Without the pin, retention can make a reader fail.
     pub(super) async fn pin(&self, archive: &Archive) -> Pin {
-        let pin = Pin { archive: archive.clone(), name: hex::encode(self.nonce()) };
-        drop(retention::pin(archive, &pin.name, self.node.now()).await);
+        let may_pin = Box::pin(self.may_pin(archive)).await;
+        let pin = may_pin.then(|| Pin { archive: archive.clone(), name: hex::encode(self.nonce()) });
+        if let Some(pin) = &pin {
+            drop(retention::pin(archive, &pin.name, self.node.now()).await);
+        }
         pin
     }
 }

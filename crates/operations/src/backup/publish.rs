@@ -1,6 +1,7 @@
 //! Uploads the definitions that a restore needs, and sends a hub's backup configuration to its partitions.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use archive::objects::{CatalogHub, CatalogSnapshot, Descriptor};
 use engine::catalog::services::ChangeService;
@@ -14,6 +15,10 @@ use procedures::OperationError;
 use procedures::uploader::archive_not_found;
 
 use super::ObjectStores;
+use super::history::Ownership;
+
+/// A store that is lost must not keep a hub from leaving it.
+const DETACH_WAIT: Duration = Duration::from_secs(3);
 
 impl ObjectStores {
     /// Uploads a hub's descriptor and configures its partitions. Returns `false` if that must wait for a thaw.
@@ -25,12 +30,15 @@ impl ObjectStores {
         // Partitions are configured even if the store fails, so that they retain their logs and report the error.
         let described =
             if view.backup.is_enabled() { Box::pin(self.publish_descriptor(&view)).await } else { Ok(()) };
-        if hub
-            .maintenance_of_all()
-            .await?
-            .iter()
-            .any(|it| it.state.config.generation < view.backup.generation)
-        {
+        let statuses = hub.maintenance_of_all().await?;
+        if let Some(behind) = statuses.iter().find(|it| it.state.config.generation < view.backup.generation) {
+            let before = &behind.state.config;
+            // Leaving a location must not evade a takeover there. The ownership watcher retries.
+            if before.is_enabled() && before.url != view.backup.url {
+                drop(
+                    tokio::time::timeout(DETACH_WAIT, self.record_ownership(&view, &before.url, None)).await,
+                );
+            }
             hub.maintain_all(&Operation::Configure(view.backup)).await?;
         }
         described.map(|()| true)
@@ -76,7 +84,12 @@ impl ObjectStores {
         Ok(())
     }
 
+    /// Enters the hub's archive in its history, and then writes its descriptor.
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), OperationError> {
+        // A late descriptor without a record would pass for the hub's newest archive.
+        if self.record_ownership(view, &view.backup.url, None).await? == Ownership::Undecided {
+            return Ok(());
+        }
         let placements = self.node.catalog().placements(view.id).await?;
         let recovered_lineage =
             placements.iter().filter_map(|it| it.founded).map(|it| it.lineage).max().unwrap_or(0);
@@ -138,7 +151,7 @@ impl ObjectStores {
     }
 }
 
-/// Whether a cluster restore created the hub and no thaw has configured its partitions yet. A rehearsal must leave the bucket alone.
+/// Whether the hub is to take over from another cluster, and no thaw has configured its partitions yet.
 pub(crate) async fn awaits_takeover(view: &HubView, hub: &Hub) -> Result<bool, OperationError> {
     if !view.origin.as_ref().is_some_and(|origin| origin.supersedes) {
         return Ok(false);

@@ -127,9 +127,9 @@ impl BackupService {
         selector: &'a Selector,
     ) -> BoxFuture<'a, Result<ArchiveList, OperationError>> {
         Box::pin(async move {
-            let ((url, found), mut archives) = (self.archives(selector).await?, Vec::new());
+            let (history, mut archives) = (self.history(selector).await?, Vec::new());
             let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
-            for (archive, descriptor) in found {
+            for (archive, descriptor) in history.archives() {
                 let (ranges, problem) = match async { Timeline::load(&archive).await?.ranges().await }.await {
                     Ok(ranges) => (ranges, None),
                     Err(error) if Error::is_damage(&error) => (Vec::new(), Some(OperationError::from(error))),
@@ -144,7 +144,7 @@ impl BackupService {
                     problem: problem.map(|error| warning(error.code(), error.to_string())),
                 });
             }
-            Ok(ArchiveList { schema: SCHEMA, url, archives, history: Vec::new() })
+            Ok(ArchiveList { schema: SCHEMA, history: history.report(), url: history.url, archives })
         })
     }
 }

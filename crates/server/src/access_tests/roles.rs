@@ -62,6 +62,7 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("POST", "/api/v1/hubs/{hub}/backup/create", OPERATOR),
     ("POST", "/api/v1/hubs/{hub}/backup/verify", OPERATOR),
     ("POST", "/api/v1/hubs/{hub}/backup/diff", OPERATOR),
+    ("POST", "/api/v1/hubs/{hub}/backup/expire", RECOVERY),
     ("POST", "/api/v1/hubs/{hub}/freeze", OPERATOR),
     ("POST", "/api/v1/hubs/{hub}/thaw", OPERATOR),
     ("POST", "/api/v1/hubs/{hub}/thaw?attest_source_dead=true", RECOVERY),

@@ -2,6 +2,7 @@
 
 mod config;
 pub(crate) mod diff;
+mod expire;
 pub(crate) mod progress;
 pub(super) mod replay;
 pub(crate) mod source;
@@ -58,6 +59,8 @@ pub(crate) enum Backup {
     Diff(diff::Diff),
     /// Resubmit archived client commands, such as those that a restore rolled back
     Replay(replay::Replay),
+    /// Delete archives that a task hub no longer writes
+    Expire(expire::Expire),
     /// List running restores and the receipts of recent ones
     Restores {
         /// Show this restore in full
@@ -98,6 +101,7 @@ impl Backup {
                 show_point(api::verify_backup(&name, &source.body()), "verifying", global).await
             }
             Self::Replay(replay) => replay.run(global).await,
+            Self::Expire(expire) => expire.run(global).await,
             Self::Diff(diff) => diff.run(global).await,
             Self::Restores { id } => jobs::show(id, global).await,
             Self::Cancel { id } => jobs::cancel(id, global).await,

@@ -12,6 +12,9 @@ use crate::commands::hint_dry_run;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, cell, column};
 
+/// A takeover reads and writes the backup store.
+const STORE_WAIT: Duration = Duration::from_secs(60);
+
 /// Arguments of `outlast hub freeze`.
 #[derive(Debug, Args)]
 pub(crate) struct Freeze {
@@ -54,7 +57,10 @@ pub(crate) struct Thaw {
     /// Do not wait until a restored hub has its minimum number of replicas
     #[arg(long)]
     accept_single_copy: bool,
-    /// How long to wait for those replicas
+    /// Take over although the source cluster may be running, and give up its later writes
+    #[arg(long)]
+    force: bool,
+    /// How long to wait for replicas, and for the source to stay silent
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse)]
     timeout: Duration,
     /// Show what the thaw requires without changing anything
@@ -73,7 +79,7 @@ const THAWED: &[Column<api::FreezeReceipt>] = &[
 
 impl Thaw {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let (name, client) = (&self.name, Client::of(global));
+        let (name, client) = (&self.name, Client::of(global).waiting(STORE_WAIT));
         let mut receipt = client.dry_if(true).send(self.plan()).await?;
         if receipt.reasons.is_empty() {
             global.hint(&format!("task hub {name} is not frozen"));
@@ -90,18 +96,19 @@ impl Thaw {
                     "thaw task hub {name:?}, which may repeat activities that have already run"
                 ))?;
             }
-            if !self.accept_single_copy {
-                self.wait_for_replicas(&client, receipt.under_replicated, global).await?;
-            }
+            self.wait_until_ready(&client, receipt.value.clone(), global).await?;
             let query = api::ThawQuery {
                 dry_run: false,
-                force: false,
+                force: self.force,
                 attest_source_dead,
                 accept_single_copy: self.accept_single_copy,
             };
             receipt = client.send(api::thaw_hub(name, &query)).await?;
         }
         output::show(&receipt, THAWED, global)?;
+        if let Some(why) = &receipt.blocker {
+            global.hint(&format!("warning about {name}: {}", cell::plain(why)));
+        }
         hint_dry_run(self.dry_run, global);
         Ok(Exit::Done)
     }
@@ -111,20 +118,28 @@ impl Thaw {
     }
 
     /// Also returns after the timeout. The server then refuses the thaw and gives the reason.
-    async fn wait_for_replicas(
+    async fn wait_until_ready(
         &self,
         client: &Client,
-        mut lacking: usize,
+        mut plan: api::FreezeReceipt,
         global: &Global,
     ) -> Result<(), Failed> {
         let (mut line, started) = (ProgressLine::new(global), Instant::now());
-        while lacking > 0 && started.elapsed() < self.timeout {
-            line.show(&format!(
-                "partitions waiting for replicas: {lacking} (--accept-single-copy skips this)"
-            ));
+        while started.elapsed() < self.timeout {
+            let (is_blocked, lacking) = (plan.blocker.is_some() && !self.force, plan.under_replicated);
+            line.show(&match plan.blocker_ends_in_ms {
+                Some(left) if is_blocked => {
+                    format!(
+                        "checking that the source has stopped: {}s (--force skips this)",
+                        left.div_ceil(1_000)
+                    )
+                }
+                _ if is_blocked || lacking == 0 || self.accept_single_copy => break,
+                _ => format!("partitions waiting for replicas: {lacking} (--accept-single-copy skips this)"),
+            });
             tokio::time::sleep(POLL_EVERY).await;
             match client.dry_if(true).send(self.plan()).await {
-                Ok(plan) => lacking = plan.under_replicated,
+                Ok(next) => plan = next.value,
                 Err(failed) if failed.exit() == Exit::Unavailable => {}
                 Err(failed) => return Err(failed),
             }

@@ -36,13 +36,16 @@ pub(crate) struct RestoreHubs {
     /// Skip the preview, which reads the whole backup once more
     #[arg(long)]
     no_preview: bool,
+    /// Test the backup: only read the store, never fence the source, and send no webhooks
+    #[arg(long)]
+    rehearsal: bool,
     #[command(flatten)]
     review: Review,
 }
 
 impl RestoreHubs {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { names, new_names, replace, source, no_preview, review } = self;
+        let Self { names, new_names, replace, source, no_preview, rehearsal, review } = self;
         if !replace && new_names.len() != names.len() {
             return Err(Failed::usage("--as needs exactly one name for each task hub")
                 .next("name them in the same order: outlast hub restore a b --as old-a,old-b"));
@@ -58,7 +61,7 @@ impl RestoreHubs {
                     hubs,
                     source: source.body(),
                     no_preview,
-                    rehearsal: false,
+                    rehearsal,
                 }),
                 None,
                 global,
@@ -85,13 +88,16 @@ pub(crate) struct RestoreCluster {
     /// Import credentials too, including any that were revoked after the last upload
     #[arg(long)]
     with_credentials: bool,
+    /// Test the backup: only read the store, never fence the source, and send no webhooks
+    #[arg(long)]
+    rehearsal: bool,
     #[command(flatten)]
     review: Review,
 }
 
 impl RestoreCluster {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { from, at, cluster, skip, with_credentials, review } = self;
+        let Self { from, at, cluster, skip, with_credentials, rehearsal, review } = self;
         review
             .run(
                 api::plan_cluster_restore(&api::ClusterRestoreRequest {
@@ -100,7 +106,7 @@ impl RestoreCluster {
                     cluster,
                     skip,
                     with_credentials,
-                    rehearsal: false,
+                    rehearsal,
                 }),
                 None,
                 global,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::Error;
+use archive::history::{Histories, LINK_CLAIMANT};
 use archive::link::{
     Failure, Heartbeat, Host, HubState, Loss, Member, Record, StandbyCut, Transfer, frozen_by,
 };
@@ -20,7 +21,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
-use super::{CLAIMANT, Link, loss, monitor, observed, refused};
+use super::{Link, loss, monitor, observed, refused};
 use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
 
@@ -189,8 +190,11 @@ impl Host for NodeHost<'_> {
     async fn found(&self, record: &Record, transfer: &Transfer) -> Result<(), Failure> {
         let (service, row, adopted) = (self.service, &self.link.row, transfer.cut.adopted.clone());
         let (archive, descriptor) = service.stores.bucket(&row.url)?.open(&transfer.archive).await?;
-        // A cluster restore competes for the same claim.
-        if archive.supersede(&Claim { by: CLAIMANT.to_owned(), at: self.now().into() }).await?.by != CLAIMANT
+        // A restore competes for the same claim, unless it has taken over a later archive. `activate` writes the record.
+        let claim = Claim { by: LINK_CLAIMANT.to_owned(), at: self.now().into() };
+        let stored = Histories::load_records(&archive.bucket, &row.hub).await?;
+        if stored.of_archive(&archive.id).is_some_and(|it| it.is_taken_over_since(&archive.id))
+            || archive.supersede(&claim).await?.by != claim.by
         {
             return Err(OperationError::Superseded(row.hub.clone()).into());
         }

@@ -29,9 +29,6 @@ use runtime::tasks::Supervisor;
 
 use super::BackupService;
 
-/// Marks an archive that was superseded through its link, and not by a cluster restore.
-const CLAIMANT: &str = "link";
-
 /// The part of [`BackupService`] that links use.
 #[derive(Debug, Default)]
 pub(super) struct LinkRuntime {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::{FailoverPlan, FailoverRequest, HubLink, LinkState, SCHEMA, SwitchoverRequest};
+use archive::history::{Histories, History};
 use archive::link::{LinkStore, Member, Record, Request, StandbyCut, State, frozen_by};
 use archive::objects::Descriptor;
 use archive::{Bucket, Error, Timeline, show_time};
@@ -18,7 +19,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
-use super::{CLAIMANT, Link, observed, refused, report};
+use super::{Link, observed, refused, report};
 use crate::admin::check_lock;
 use crate::backup::report::millis;
 use crate::backup::{BackupService, Location, require_edition};
@@ -37,23 +38,12 @@ async fn find_source(
     wanted: Option<&str>,
     me: &str,
 ) -> Result<Descriptor, OperationError> {
-    let (mut found, mut unreadable) = (Vec::new(), None);
-    for id in bucket.archive_ids().await? {
-        match bucket.open(&id).await {
-            Ok((archive, it))
-                if it.hub.name == hub && it.cluster != me && wanted.is_none_or(|one| one == id) =>
-            {
-                found.push((archive.superseded().await?.is_some(), it));
-            }
-            Ok(_) => {}
-            Err(error @ (Error::Corrupt { .. } | Error::Newer(_))) => unreadable = Some(error),
-            Err(error) => return Err(error.into()),
-        }
-    }
-    found.sort_by_key(|(_, it)| Timestamp::from(it.started));
-    let newest: BTreeMap<_, _> = found.into_iter().map(|it| (it.1.cluster.clone(), it)).collect();
-    let mut live: Vec<_> =
-        newest.into_values().filter(|(is_superseded, _)| !is_superseded).map(|it| it.1).collect();
+    let Histories { all, mut archives, unreadable } = Histories::load(bucket, hub).await?;
+    let heads = all.iter().filter(|it| it.claim.is_none()).map(History::head);
+    let open = heads
+        .filter(|it| !it.cause().is_end() && it.cluster != me && wanted.is_none_or(|one| one == it.archive));
+    let newest: BTreeMap<_, _> = open.map(|it| (&it.cluster, &it.archive)).collect();
+    let mut live: Vec<_> = newest.into_values().filter_map(|id| Some(archives.remove(id)?.1)).collect();
     if live.len() > 1 {
         let ids = Vec::from_iter(live.into_iter().map(|it| it.archive)).join(", ");
         return Err(refused(format!(
@@ -63,12 +53,15 @@ async fn find_source(
     let none = format!(
         "no other cluster backs up {hub:?} there; run `outlast backup enable {hub} --to URL` on its owner"
     );
-    live.pop().ok_or_else(|| unreadable.unwrap_or(Error::NoRestorePoint(none)).into())
+    live.pop().ok_or_else(|| unreadable.into_values().next().unwrap_or(Error::NoRestorePoint(none)).into())
 }
 
-/// Whether a cluster restore has taken over the hub of this record.
-async fn is_restored_elsewhere(bucket: &Bucket, record: &Record) -> Result<bool, Error> {
-    Ok(bucket.open(&record.archive).await?.0.superseded().await?.is_some_and(|claim| claim.by != CLAIMANT))
+/// Whether a restore has taken over the hub of this record.
+async fn is_restored_elsewhere(bucket: &Bucket, hub: &str, record: &Record) -> Result<bool, Error> {
+    let (histories, archive) = (Histories::load(bucket, hub).await?, &record.archive);
+    let history =
+        histories.of_archive(archive).ok_or_else(|| Error::Missing(format!("archives/{archive}")))?;
+    Ok(history.is_taken_over_since(archive))
 }
 
 fn check_standby(link: &Link) -> Result<(), OperationError> {
@@ -164,7 +157,7 @@ impl BackupService {
                 return Ok(live);
             }
             let ended = live.next(State::Ended);
-            if !is_restored_elsewhere(bucket, &live).await? || !store.append(&ended).await? {
+            if !is_restored_elsewhere(bucket, hub, &live).await? || !store.append(&ended).await? {
                 return Err(refused(format!(
                     "task hub {hub:?} already has a standby ({}); run `outlast link delete {hub}` on its owner first",
                     live.standby.address
@@ -279,15 +272,11 @@ impl BackupService {
         }
         // Without the key, the standby would take over with less than the store holds.
         self.stores.client(&link.row.url)?.current_key().await?;
-        for id in bucket.archive_ids().await? {
-            let (archive, it) = match bucket.open(&id).await {
-                Err(Error::Corrupt { .. } | Error::Newer(_)) => continue,
-                opened => opened?,
-            };
+        for (id, (archive, it)) in Histories::load(&bucket, hub).await?.archives {
             let highest = it.lineage.max(it.recovered_lineage);
             let is_newer =
                 id != record.archive && (highest > record.highest_lineage || record.founding().is_some());
-            if is_newer && it.hub.name == hub && record.is_owned_by(&it.cluster, it.lineage) {
+            if is_newer && record.is_owned_by(&it.cluster, it.lineage) {
                 match Timeline::load(&archive).await?.cut(None).await {
                     Ok(_) => (record.archive, record.highest_lineage) = (id, highest),
                     Err(why @ (Error::Unavailable(_) | Error::Denied(_) | Error::Key(_))) => {
@@ -310,7 +299,7 @@ impl BackupService {
                  run `outlast link delete {hub}`, then restore the hub from its backup"
             )));
         }
-        if is_restored_elsewhere(&bucket, record).await? {
+        if is_restored_elsewhere(&bucket, hub, record).await? {
             return Err(OperationError::Superseded(hub.clone()));
         }
         let reports = self.call_stagers(row, record, Task::Status(())).await;

@@ -1,21 +1,22 @@
 //! Restores a whole cluster from a bucket alone. Repeating it continues with the hubs that are still missing.
 
 use archive::objects::{CatalogHub, CatalogSnapshot};
-use archive::{Error, Timeline, show_time};
 use engine::catalog::backup::{Origin, RestoreJob, SetBackup};
 use engine::catalog::services::ServiceAction;
 use engine::catalog::{AdminOp, ApplyPlan, Audited, Command, SetClusterSettings};
 use engine::time::Timestamp;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join_all};
 use node::HUB_DEFAULT;
 use node::catalog::access::audit_event;
 use procedures::OperationError;
+use runtime::observe::codes;
 
-use super::{RestorePlan, Target};
-use crate::backup::{BackupService, Location, RestorePoint, require_edition};
+use super::source_cluster::SourceCluster;
+use super::{Purpose, RestorePlan, Target};
+use crate::backup::{BackupService, HubHistory, Location, require_edition};
 
 /// The arguments of a cluster restore.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct ClusterRequest {
     /// The location.
     pub from: String,
@@ -27,6 +28,8 @@ pub struct ClusterRequest {
     pub skip: Vec<String>,
     /// Import credentials too. One that was revoked after the last catalog snapshot becomes valid again.
     pub with_credentials: bool,
+    /// [`Purpose::Cluster`] or [`Purpose::Rehearsal`].
+    pub purpose: Purpose,
 }
 
 /// A cluster restore that can be started.
@@ -40,10 +43,12 @@ pub struct ClusterPlan {
     pub earlier: Vec<RestoreJob>,
     /// Hubs that are not restored, each with the reason.
     pub left_out: Vec<(String, String)>,
+    /// Why the definitions may not be those of the requested time.
+    pub warnings: Vec<String>,
 }
 
 impl BackupService {
-    /// Reads the newest catalog snapshot and plans the restore of each hub. Changes nothing.
+    /// Reads the catalog of the requested time and plans the restore of each hub. Changes nothing.
     pub async fn plan_cluster_restore(
         &self,
         request: &ClusterRequest,
@@ -52,7 +57,11 @@ impl BackupService {
         let url = request.from.parse::<Location>()?.url().to_owned();
         let (jobs, existing) =
             (self.node.catalog().backups().await?.restores, self.node.catalog().hubs().await?);
-        let is_restored = |origin: Option<&Origin>| origin.is_some_and(|it| it.supersedes);
+        let is_restored = |origin: Option<&Origin>| {
+            origin.is_some_and(|it| {
+                if request.purpose == Purpose::Rehearsal { it.rehearsal } else { it.supersedes }
+            })
+        };
         if let Some(hub) =
             existing.iter().find(|hub| hub.name != HUB_DEFAULT && !is_restored(hub.origin.as_ref()))
         {
@@ -62,59 +71,63 @@ impl BackupService {
             )));
         }
         let (bucket, own) = (self.stores.bucket(&url)?, self.node.catalog().backups().await?.cluster);
-        let mut snapshots = bucket.catalogs(request.cluster.as_deref()).await?;
-        snapshots.retain(|snapshot| snapshot.cluster != own);
-        let (mut snapshot, here) = (choose(&snapshots, &url)?.clone(), bucket.archive_ids().await?);
-        relocate(&mut snapshot, &here, &url);
-        if !request.with_credentials {
-            snapshot.credentials.clear();
+        let mut source = Box::pin(SourceCluster::find(&bucket, &url, request, &own)).await?;
+        if request.purpose == Purpose::Rehearsal {
+            source.snapshot.default_backup = None;
         }
-        let (mut hubs, mut earlier, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
-        for hub in &snapshot.hubs {
+        let (mut planning, mut earlier, mut left_out) = (Vec::new(), Vec::new(), source.left_out.clone());
+        for hub in &source.snapshot.hubs {
             let exists = existing.iter().any(|it| it.name == hub.name && is_restored(it.origin.as_ref()));
-            let job = jobs.iter().rfind(|job| job.hub.name == hub.name && (exists || job.is_running()));
+            let job = jobs.iter().rfind(|job| {
+                job.hub.name == hub.name && is_restored(Some(&job.origin)) && (exists || job.is_running())
+            });
             if exists || job.is_some() {
                 earlier.extend(job.cloned());
             } else if request.skip.contains(&hub.name) {
                 left_out.push((hub.name.clone(), "skipped on request".to_owned()));
-            } else if hub.url.is_empty() && !is_restored(hub.origin.as_ref()) {
+            } else if hub.url.is_empty() && !hub.origin.as_ref().is_some_and(|it| it.supersedes) {
                 left_out.push((hub.name.clone(), "backup was not enabled for it".to_owned()));
             } else {
-                hubs.push(Box::pin(self.plan_hub(hub, request.at)).await.map_err(|error| {
-                    let code = if matches!(error, OperationError::Hub(_)) {
-                        &runtime::observe::codes::RESTORE_REFUSED
-                    } else {
-                        error.code()
-                    };
-                    OperationError::Coded(
-                        code,
-                        format!(
-                            "cannot restore {0:?}: {error}; to restore the others, pass --skip {0}",
-                            hub.name
-                        ),
-                    )
-                })?);
+                let plan = self.plan_hub(hub, &source, &url, request);
+                planning.push(async move { plan.await.map_err(|error| suggest_skip(&hub.name, &error)) });
             }
         }
-        Ok(ClusterPlan { snapshot, hubs, earlier, left_out })
+        let hubs = try_join_all(planning).await?;
+        Ok(ClusterPlan {
+            snapshot: source.snapshot.clone(),
+            hubs,
+            earlier,
+            left_out,
+            warnings: source.warnings.clone(),
+        })
     }
 
-    async fn plan_hub(&self, hub: &CatalogHub, at: Option<Timestamp>) -> Result<RestorePlan, OperationError> {
-        // A restored hub that was never thawed has no archive of its own.
-        let (url, id) = match hub.origin.as_ref().filter(|_| hub.url.is_empty()) {
-            Some(origin) => (origin.url.clone(), &origin.archive),
-            None => (hub.url.clone(), &hub.archive),
-        };
-        let (archive, descriptor) = self.stores.bucket(&url)?.open(id).await?;
-        if archive.superseded().await?.is_some() {
-            return Err(OperationError::Superseded(hub.name.clone()));
-        }
-        let cut = Timeline::load(&archive).await?.cut(at).await?;
-        let backup = SetBackup { url: url.clone(), keep_days: descriptor.keep_days, ..SetBackup::default() };
-        let point = RestorePoint { url, archive, descriptor, cut };
-        let mut plan = self.plan_restore(point, &Target::New(hub.name.clone()), at).await?;
-        (plan.job.origin.supersedes, plan.job.backup) = (true, Some(backup));
-        Ok(plan)
+    fn plan_hub<'a>(
+        &'a self,
+        hub: &'a CatalogHub,
+        source: &'a SourceCluster,
+        from: &'a str,
+        request: &'a ClusterRequest,
+    ) -> BoxFuture<'a, Result<RestorePlan, OperationError>> {
+        Box::pin(async move {
+            // A restored hub that was never thawed has no archive of its own.
+            let (url, id) = match hub.origin.as_ref().filter(|_| hub.url.is_empty()) {
+                Some(origin) => (origin.url.as_str(), &origin.archive),
+                None => (hub.url.as_str(), &hub.archive),
+            };
+            let histories = match source.histories.get(&hub.name).filter(|_| url == from) {
+                Some(histories) => histories.clone(),
+                None => self.stores.histories(url, &hub.name).await?,
+            };
+            let bucket = self.stores.bucket(url)?;
+            let mut found = HubHistory { url: url.to_owned(), histories, only: None, newest: None };
+            found.include(&bucket, &hub.name, id).await?;
+            let current = found.histories.of_archive(id).map(|it| it.id.clone());
+            found.newest = current.is_none().then(|| id.clone());
+            found.narrow(&source.snapshot.cluster, id, current.as_deref())?;
+            let (point, target) = (found.point(request.at).await?, Target::New(hub.name.clone()));
+            Box::pin(self.plan_restore(point, &target, request.at, request.purpose)).await
+        })
     }
 
     /// Starts the planned restores and imports the cluster's settings. Returns the jobs to wait for.
@@ -172,51 +185,10 @@ impl BackupService {
     }
 }
 
-/// The bucket may be a copy, or mounted elsewhere: archives that are found at `url` are read and continued there.
-fn relocate(snapshot: &mut CatalogSnapshot, archives: &[String], url: &str) {
-    for hub in &mut snapshot.hubs {
-        if !hub.url.is_empty() && archives.contains(&hub.archive) {
-            let before = std::mem::replace(&mut hub.url, url.to_owned());
-            if let Some(default) = snapshot.default_backup.as_mut().filter(|it| it.url == before) {
-                url.clone_into(&mut default.url);
-            }
-        }
-        if let Some(origin) = hub.origin.as_mut().filter(|it| archives.contains(&it.archive)) {
-            url.clone_into(&mut origin.url);
-        }
-    }
-}
-
-/// The only cluster that is neither taken over by another nor an unthawed restore.
-fn choose<'a>(snapshots: &'a [CatalogSnapshot], url: &str) -> Result<&'a CatalogSnapshot, OperationError> {
-    let source =
-        |hub: &'a CatalogHub| hub.origin.as_ref().filter(|origin| origin.supersedes).map(|it| &it.archive);
-    let taken: Vec<_> = snapshots
-        .iter()
-        .flat_map(|it| &it.hubs)
-        .filter(|hub| !hub.url.is_empty())
-        .filter_map(source)
-        .collect();
-    let is_live = |snapshot: &&'a CatalogSnapshot| {
-        let mut restored = snapshot.hubs.iter().filter(|hub| source(hub).is_some()).peekable();
-        let is_rehearsal = restored.peek().is_some() && restored.all(|hub| hub.url.is_empty());
-        snapshots.len() == 1
-            || !(is_rehearsal || snapshot.hubs.iter().any(|hub| taken.contains(&&hub.archive)))
-    };
-    if snapshots.is_empty() {
-        return Err(Error::NoRestorePoint(format!(
-            "{url} holds no backup of that cluster; check the URL and its prefix"
-        ))
-        .into());
-    }
-    if let [only] = Vec::from_iter(snapshots.iter().filter(is_live))[..] {
-        return Ok(only);
-    }
-    let show = |it: &CatalogSnapshot| {
-        format!("{} ({} hubs, saved {})", it.cluster, it.hubs.len(), show_time(it.at.into()))
-    };
-    let choices = Vec::from_iter(snapshots.iter().map(show)).join(", ");
-    Err(OperationError::RestoreRefused(format!(
-        "several clusters back up to {url}; pass --cluster with one of {choices}"
-    )))
+fn suggest_skip(hub: &str, error: &OperationError) -> OperationError {
+    let code = if matches!(error, OperationError::Hub(_)) { &codes::RESTORE_REFUSED } else { error.code() };
+    OperationError::Coded(
+        code,
+        format!("cannot restore {hub:?}: {error}; to restore the others, pass --skip {hub}"),
+    )
 }

@@ -3,12 +3,15 @@
 mod cluster;
 mod pause;
 mod plan;
+mod rehearsal;
 mod replaced;
 mod review;
 mod runner;
+mod source_cluster;
 
 pub use cluster::{ClusterPlan, ClusterRequest};
 pub(crate) use pause::{Pause, PausingStore};
-pub use plan::{RestorePlan, Target};
+pub(super) use plan::LINEAGE_LEAP;
+pub use plan::{Purpose, RestorePlan, Target};
 pub use review::{HubsRequest, Prepared};
 pub(super) use runner::spawn;

@@ -1,8 +1,10 @@
 //! Plans, starts and cancels the restore of one hub.
 
 use archive::objects::Descriptor;
-use engine::catalog::backup::{Backups, Origin, RestoreJob, RestoreStage, RestoreStep, SetBackup};
-use engine::catalog::{Command, CreateHub, HubView, PlacementPolicy};
+use engine::catalog::backup::{
+    Backups, Origin, RestoreJob, RestoreStage, RestoreStep, SetBackup, TAKEOVER_SINCE,
+};
+use engine::catalog::{Command, CreateHub, HubView, NodeState, PlacementPolicy};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
@@ -14,7 +16,7 @@ use runtime::observe::codes;
 use crate::backup::{BackupService, JobHost, RestorePoint, publish, require_edition};
 
 /// Added to the lineage of a source whose catalog cannot be asked, since it may have started later lineages.
-const LINEAGE_LEAP: u64 = 16;
+pub(in crate::backup) const LINEAGE_LEAP: u64 = 16;
 
 /// The hub that a restore creates. It always gets a new id and token key.
 #[derive(Debug, Clone)]
@@ -23,6 +25,17 @@ pub enum Target {
     New(String),
     /// A hub that takes the name of this one, which stays soft-deleted under another name.
     Replace(String),
+}
+
+/// What a restore is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// To continue or copy one hub.
+    Hub,
+    /// To continue a lost cluster, in its backup location.
+    Cluster,
+    /// To test the backup without any effect on its source.
+    Rehearsal,
 }
 
 /// A restore that can be started.
@@ -43,6 +56,7 @@ impl BackupService {
         point: RestorePoint,
         target: &Target,
         requested: Option<Timestamp>,
+        purpose: Purpose,
     ) -> Result<RestorePlan, OperationError> {
         require_edition(&self.node).await?;
         let (Target::New(name) | Target::Replace(name)) = target;
@@ -96,7 +110,51 @@ impl BackupService {
             node: node.0,
             ..RestoreJob::default()
         };
-        Ok(RestorePlan { point, job, warnings })
+        let mut plan = RestorePlan { point, job, warnings };
+        Box::pin(self.apply_purpose(&mut plan, purpose, &layout, &backups)).await?;
+        Ok(plan)
+    }
+
+    async fn apply_purpose(
+        &self,
+        plan: &mut RestorePlan,
+        purpose: Purpose,
+        layout: &Layout,
+        backups: &Backups,
+    ) -> Result<(), OperationError> {
+        plan.warnings.extend(replica_warning(&plan.job.hub, layout));
+        let replaced = layout.hubs.iter().find(|it| it.id.0 == plan.job.replaces);
+        // Trying another time during a rehearsal must not turn it into a takeover.
+        let replaces_rehearsal = replaced.and_then(|it| it.origin.as_ref()).is_some_and(|it| it.rehearsal);
+        if purpose == Purpose::Rehearsal || replaces_rehearsal {
+            if !self.node.catalog().has_edition(TAKEOVER_SINCE).await? {
+                return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
+            }
+            if replaced.is_some_and(|it| {
+                it.backup.url == plan.point.url && it.origin.as_ref().is_none_or(|it| !it.supersedes)
+            }) && !replaces_rehearsal
+            {
+                return Err(OperationError::RestoreRefused(
+                    "a rehearsal cannot replace its own source; give it another name with --as".to_owned(),
+                ));
+            }
+            let job = &mut plan.job;
+            // A recovery policy may name a data-loss handler of the source.
+            (job.origin.rehearsal, job.backup, job.hub.recovery) = (true, Some(SetBackup::default()), None);
+            plan.warnings.push(
+                "This is a rehearsal: the hub has no backup, sends no webhooks and never affects its source. Workers \
+                 that you connect run real activities.".to_owned(),
+            );
+            return Ok(());
+        }
+        self.plan_takeover(plan, replaced, purpose == Purpose::Cluster).await?;
+        // An owner that is backed up to its history's location can be fenced in turn.
+        let is_unset = plan.job.backup.is_none() && backups.default.is_none();
+        if purpose == Purpose::Cluster || (plan.job.origin.supersedes && is_unset) {
+            let (url, keep_days) = (plan.point.url.clone(), plan.point.descriptor.keep_days);
+            plan.job.backup = Some(SetBackup { url, keep_days, ..SetBackup::default() });
+        }
+        Ok(())
     }
 
     /// Returns the hub to be replaced.
@@ -183,6 +241,25 @@ impl BackupService {
             self.change(&job.hub.name, by, job.update(RestoreStep::Abort(why)).into()).await.map(drop)
         })
     }
+}
+
+/// Warns, before anything is replaced, of a thaw that would wait for nodes.
+fn replica_warning(hub: &CreateHub, layout: &Layout) -> Option<String> {
+    let policy = hub.placement.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
+    let usable = layout.nodes.iter().filter(|it| {
+        it.state == NodeState::Active
+            && layout.absent.bars(it.id).is_none()
+            && policy.bars(&it.fault_domain).is_none()
+    });
+    // Placement keeps a single replica in a cluster of two nodes.
+    let possible = if layout.nodes.len() < 3 && hub.replicas_target >= 3 { 1 } else { usable.count() };
+    (layout.nodes.len() > 1 && possible < hub.replicas_min as usize).then(|| {
+        format!(
+            "Only {possible} of its minimum of {} replicas can be placed now. The thaw waits for more nodes, unless \
+             you pass --accept-single-copy.",
+            hub.replicas_min
+        )
+    })
 }
 
 /// A lineage above every one that the source, its earlier restores or the hub called `name` may have used.

@@ -15,7 +15,7 @@ use node::HubError;
 use procedures::OperationError;
 use runtime::observe::{codes, rfc3339};
 
-use super::{ClusterPlan, ClusterRequest, RestorePlan, Target};
+use super::{ClusterPlan, ClusterRequest, Purpose, RestorePlan, Target};
 use crate::backup::{BackupService, RestorePoint, Selector, TaskOutput, report};
 
 /// How long a plan waits for a live hub to upload its pending entries.
@@ -50,6 +50,8 @@ pub struct HubsRequest {
     pub relative: Option<String>,
     /// Whether to stage the cuts for a preview.
     pub preview: bool,
+    /// [`Purpose::Hub`] or [`Purpose::Rehearsal`].
+    pub purpose: Purpose,
     /// The caller's name.
     pub by: String,
 }
@@ -65,7 +67,7 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> BoxFuture<'_, Result<TaskOutput, OperationError>> {
         Box::pin(async move {
-            let HubsRequest { mut hubs, relative, preview, by } = request;
+            let HubsRequest { mut hubs, relative, preview, purpose, by } = request;
             let mut notes = Vec::new();
             if let Some(relative) = &relative {
                 let is_replaced =
@@ -85,7 +87,7 @@ impl BackupService {
             }
             let (points, mut plans) = (Box::pin(self.common_points(&hubs)).await?, Vec::new());
             for ((selector, target), point) in hubs.iter().zip(points) {
-                let mut plan = Box::pin(self.plan_restore(point, target, selector.at)).await?;
+                let mut plan = Box::pin(self.plan_restore(point, target, selector.at, purpose)).await?;
                 plan.job.requested.extend(relative.as_ref().map(|text| format!(" ({text})")));
                 plans.push(plan);
             }
@@ -93,7 +95,8 @@ impl BackupService {
             notes
                 .extend(matches!(hubs[..], [(Selector { at: None, .. }, _)]).then(|| LATEST_NOTE.to_owned()));
             shown.warnings.extend(notes);
-            if preview {
+            // A preview pins the archive, which is a write.
+            if preview && purpose != Purpose::Rehearsal {
                 for (((selector, _), plan), shown) in hubs.iter().zip(&plans).zip(&mut shown.hubs) {
                     shown.preview = Some(
                         Box::pin(self.preview(&selector.hub, plan.point.clone(), Arc::clone(&meter))).await?,
@@ -139,18 +142,20 @@ impl BackupService {
         Box::pin(async move {
             let plan = self.plan_cluster_restore(request).await?;
             let (snapshot, mut shown) = (&plan.snapshot, describe(&plan.hubs));
-            if let Some(name) =
-                request.skip.iter().find(|name| snapshot.hubs.iter().all(|hub| hub.name != **name))
-            {
+            if let Some(name) = request.skip.iter().find(|name| {
+                snapshot.hubs.iter().all(|hub| hub.name != **name)
+                    && plan.left_out.iter().all(|it| it.0 != **name)
+            }) {
                 return Err(OperationError::RestoreRefused(format!(
                     "cannot skip {name:?}: the backup has no such task hub; check its name"
                 )));
             }
             let credentials = if request.with_credentials {
-                "A credential that was revoked after the catalog snapshot becomes valid again."
+                "A credential that was revoked after that cluster's last catalog snapshot becomes valid again."
             } else {
                 "Credentials are not imported; create new ones, or pass --with-credentials."
             };
+            shown.warnings.extend(plan.warnings.iter().cloned());
             shown.warnings.push(credentials.to_owned());
             shown.warnings.extend(request.at.is_none().then(|| LATEST_NOTE.to_owned()));
             shown.cluster = Some(PlannedClusterRestore {

@@ -1,0 +1,225 @@
+//! Deletes the archives that a hub no longer writes: on request, and as part of retention on the catalog leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{ArchiveExpiry, ExpireRequest, ExpiryReceipt};
+use archive::history::{Cause, History, LocalCatalog, Record, activity, expiry_time, is_pinned, objects_of};
+use archive::objects::Descriptor;
+use archive::stage::Meter;
+use archive::{Archive, Error, link, show_time};
+use engine::catalog::{AdminOp, HubView};
+use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
+use node::catalog::access::audit_event;
+use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
+use prost::Message;
+use runtime::observe::codes;
+use runtime::tasks::Supervisor;
+
+use super::HubHistory;
+use crate::backup::{BackupService, Selector, is_in_use};
+
+/// Objects between two progress reports.
+const BATCH: usize = 4_000;
+const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// Why an archive must stay whatever its age.
+fn user_of(id: &str, history: &History, catalog: &LocalCatalog) -> Option<String> {
+    // Replaced hubs stay soft-deleted until an operator removes them, which must not suspend retention.
+    let mut hubs = catalog.hubs.iter().filter(|it| it.deleted.is_none() || it.name == history.hub);
+    let mut links =
+        catalog.backups.links.iter().filter_map(|it| link::Record::decode(it.observed.record.clone()).ok());
+    if let Some(hub) = hubs.find(|it| it.backup.archive == id) {
+        Some(format!("it is the backup of task hub {}", hub.name))
+    } else if let Some(job) =
+        catalog.backups.restores.iter().find(|it| it.is_running() && it.origin.archive == id)
+    {
+        Some(format!("restore {} reads it", job.id))
+    } else {
+        links.any(|it| it.archive == id).then(|| "the hub's standby follows it".to_owned())
+    }
+}
+
+/// Why an archive stays; `None` if it is to be deleted.
+async fn reason_to_keep(
+    (archive, descriptor): &(Archive, Descriptor),
+    history: &History,
+    catalog: &LocalCatalog,
+    is_named: bool,
+) -> Result<Option<String>, Error> {
+    let (user, end) = (user_of(&archive.id, history, catalog), history.end_of(&archive.id));
+    if user.is_some()
+        || history.is_expired(&archive.id)
+        || (is_named && (end.is_some() || catalog.owns(history)))
+    {
+        return Ok(user);
+    }
+    let current = catalog.hubs.iter().find(|it| it.name == history.hub).map_or(0, |it| it.backup.keep_days);
+    // A hub that was superseded may have uploaded its last writes much later.
+    let last = Timestamp::from(activity(archive).await?.at).max(end.unwrap_or(history.head()).time());
+    let until = expiry_time(last, descriptor.keep_days.max(current));
+    Ok(if catalog.now < until && end.is_none() {
+        Some(format!("cluster {} may still write it", descriptor.cluster))
+    } else if catalog.now < until {
+        Some(format!("it is retained until {}", show_time(until)))
+    } else if is_named {
+        None
+    } else if history.head().archive == archive.id {
+        Some("it is the hub's last archive; name it with --archive".to_owned())
+    } else {
+        is_pinned(archive, catalog.now).await?.then(|| "a restore or verification reads it".to_owned())
+    })
+}
+
+impl BackupService {
+    /// Deletes the named archives of a hub, or else those past the retention and undelete periods.
+    pub fn expire<'a>(
+        &'a self,
+        hub: &'a str,
+        request: &'a ExpireRequest,
+        by: &'a str,
+        meter: &'a Meter,
+    ) -> BoxFuture<'a, Result<ExpiryReceipt, OperationError>> {
+        Box::pin(async move {
+            let (named, from) = (&request.archives, request.from.clone());
+            let selector = Selector { hub: hub.to_owned(), from, archive: named.first().cloned(), at: None };
+            let mut found = self.history(&selector).await?;
+            if !named.is_empty() {
+                found.histories = self.stores.histories(&found.url, hub).await?;
+            }
+            if let Some(id) = named.iter().find(|id| found.histories.of_archive(id).is_none()) {
+                return Err(Error::NoRestorePoint(format!(
+                    "{} holds no archive {id:?} of {hub:?}",
+                    found.url
+                ))
+                .into());
+            }
+            self.stores.check_not_rehearsed(&found.url).await?;
+            let archives = self.plan_expiry(&found, named).await?;
+            if let Some(ArchiveExpiry { archive, kept: Some(why), .. }) =
+                archives.iter().find(|it| it.kept.is_some() && !named.is_empty())
+            {
+                let why = format!("cannot delete archive {archive}: {why}");
+                return Err(OperationError::Coded(&codes::ARCHIVE_IN_USE, why));
+            }
+            let due: Vec<_> =
+                archives.iter().filter(|it| it.kept.is_none()).map(|it| it.archive.clone()).collect();
+            if !request.dry_run && !due.is_empty() {
+                let event =
+                    audit_event(AdminOp::ExpireBackup, hub, &format!("{} {}", found.url, due.join(",")));
+                self.node.catalog().record_audit_event(by, event).await?;
+                for id in &due {
+                    self.delete_archive(&mut found, id, meter).await?;
+                }
+            }
+            Ok(ExpiryReceipt { url: found.url, archives, applied: !request.dry_run })
+        })
+    }
+
+    async fn plan_expiry(
+        &self,
+        found: &HubHistory,
+        named: &[String],
+    ) -> Result<Vec<ArchiveExpiry>, OperationError> {
+        let (catalog, mut planned) = (self.stores.local_catalog().await?, BTreeMap::new());
+        for (id, opened) in &found.histories.archives {
+            if let Some(history) = found.histories.of_archive(id)
+                && (named.is_empty() || named.contains(id))
+            {
+                let kept = reason_to_keep(opened, history, &catalog, !named.is_empty()).await?;
+                let started = Timestamp::from(opened.1.started);
+                let (started_at, ended_at) =
+                    (show_time(started), history.end_of(id).map(|it| show_time(it.time())));
+                planned
+                    .insert((started, id), ArchiveExpiry { archive: id.clone(), started_at, ended_at, kept });
+            }
+        }
+        Ok(planned.into_values().collect())
+    }
+
+    /// The record comes first, so that nothing lists a partial archive, and the descriptor last, so that a retry finds it.
+    async fn delete_archive(&self, found: &mut HubHistory, id: &str, meter: &Meter) -> Result<(), Error> {
+        let history = found.histories.all.iter_mut().find(|it| it.founding(id).is_some());
+        let (Some(history), Some((archive, descriptor))) = (history, found.histories.archives.get(id)) else {
+            return Ok(());
+        };
+        let (store, objects) = (&archive.bucket.store, objects_of(archive).await?);
+        if !history.is_expired(id) {
+            // If the store refuses deletes, the archive stays listed. No restore needs this object.
+            store.delete(&format!("data/{id}/verified")).await?;
+            let record =
+                Record { archive: id.to_owned(), cluster: descriptor.cluster.clone(), ..Record::default() };
+            history.push(record.followed_by(Cause::Expired, self.now()));
+            if !history.save(&archive.bucket).await? {
+                return Err(Error::Unavailable(format!("the history of {:?} has just changed", history.hub)));
+            }
+        }
+        meter.expect(objects.iter().map(|it| it.1).sum());
+        for batch in objects.chunks(BATCH) {
+            let (paths, sizes): (Vec<String>, Vec<u64>) = batch.iter().cloned().unzip();
+            store.delete_many(&paths).await?;
+            meter.advance(sizes.iter().sum());
+        }
+        store.delete(&format!("archives/{id}")).await
+    }
+
+    /// Only the owner deletes, and only while its own archive has passed verification.
+    async fn expire_superseded(&self, view: &HubView) -> Result<(), OperationError> {
+        let own = self.stores.archive_of(view)?;
+        if !own.verification().await?.is_some_and(|it| it.error.is_empty()) {
+            return Ok(());
+        }
+        let selector = Selector { hub: view.name.clone(), ..Selector::default() };
+        let mut found = self.history(&selector).await?;
+        found.histories.all.retain(|it| it.head().archive == own.id && it.claim.is_none());
+        for ArchiveExpiry { archive, kept, .. } in self.plan_expiry(&found, &[]).await? {
+            if kept.is_none() && found.histories.all.iter().any(|it| it.expires_automatically(&archive)) {
+                self.delete_archive(&mut found, &archive, &Meter::default()).await?;
+                tracing::info!(hub = view.name, archive, "a superseded archive has expired");
+            }
+        }
+        Ok(())
+    }
+
+    async fn expire_catalogs(&self, url: &str, keep_days: u32) -> Result<(), OperationError> {
+        let (bucket, now) = (self.stores.bucket(url)?, self.now());
+        // A superseded archive keeps the restore points of one period for another period.
+        let horizon = now.minus(expiry_time(now, keep_days).since(now) * 2);
+        let cluster = self.node.catalog().backups().await?.cluster;
+        Ok(bucket.prune_catalogs(&cluster, horizon).await?)
+    }
+}
+
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    JobSpec::on_leader("backup expiry").when(is_in_use).spawn(&service.node, tasks, service, Expiry);
+}
+
+struct Expiry(Arc<BackupService>);
+
+impl Job for Expiry {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let (service, mut periods) = (&self.0, BTreeMap::<String, u32>::new());
+            for view in service.node.catalog().hubs().await? {
+                if view.deleted.is_none() && view.backup.is_enabled() {
+                    log_failure(&view.backup.url, Box::pin(service.expire_superseded(&view)).await);
+                    let days = periods.entry(view.backup.url).or_default();
+                    *days = view.backup.keep_days.max(*days);
+                }
+            }
+            for (url, days) in periods {
+                log_failure(&url, Box::pin(service.expire_catalogs(&url, days)).await);
+            }
+            Ok(Next::Pause(PAUSE_MAX.min(service.node.config().backup.verify_interval)))
+        })
+    }
+}
+
+fn log_failure(url: &str, outcome: Result<(), OperationError>) {
+    if let Err(error) = outcome {
+        tracing::warn!(code = codes::BACKUP_NOT_PRUNED.id, url, %error, "expired backups were not deleted");
+    }
+}

@@ -1,0 +1,228 @@
+//! Finds the history that a request names, and the archive that holds a time.
+
+use std::cmp::Reverse;
+
+use archive::history::{Histories, History, Record};
+use archive::objects::Descriptor;
+use archive::{Archive, Bucket, Error, RestoreRange, Timeline, show_time};
+use engine::time::Timestamp;
+use futures_util::future::{BoxFuture, try_join_all};
+use procedures::OperationError;
+
+use crate::backup::{BackupService, Location, RestorePoint, Selector};
+
+/// What one location knows about a hub.
+#[derive(Debug, Clone)]
+pub struct HubHistory {
+    /// The location.
+    pub url: String,
+    /// The hub's own history comes last. Any others are those of earlier hubs with its name.
+    pub histories: Histories,
+    /// Restricts lookups to this archive.
+    pub(in crate::backup) only: Option<String>,
+    /// The archive that holds the newest restore point, unless that is the head's.
+    pub(in crate::backup) newest: Option<String>,
+}
+
+impl BackupService {
+    /// Reads the history of the hub that a selector names.
+    pub fn history<'a>(
+        &'a self,
+        selector: &'a Selector,
+    ) -> BoxFuture<'a, Result<HubHistory, OperationError>> {
+        Box::pin(async move {
+            let (name, catalog) = (&selector.hub, self.stores.local_catalog().await?);
+            let view = catalog.hubs.iter().find(|hub| hub.name == *name);
+            let own = view.map(|it| &it.backup).filter(|it| it.is_enabled());
+            let origin = view.and_then(|it| it.origin.as_ref());
+            let url = (selector.from.as_ref())
+                .or(own.map(|it| &it.url))
+                .or(origin.filter(|it| it.rehearsal).map(|it| &it.url))
+                .or(catalog.backups.default.as_ref().map(|it| &it.url))
+                .ok_or_else(|| OperationError::Disabled(name.clone()))?;
+            let mut url = url.parse::<Location>()?.url().to_owned();
+            let mut histories = self.stores.histories(&url, name).await?;
+            // Until its takeover, a hub has nothing in its own location.
+            if let Some(origin) = origin.filter(|it| it.supersedes && selector.from.is_none())
+                && let Some(view) = view.filter(|it| it.deleted.is_none() && origin.taken_url() != url)
+                && histories.of_archive(&view.backup.archive).is_none()
+                && crate::backup::awaits_takeover(view, &self.node.current_hub(name).await?.1).await?
+            {
+                origin.taken_url().clone_into(&mut url);
+                histories = self.stores.histories(&url, name).await?;
+            }
+            let mut found = HubHistory { url, histories, only: selector.archive.clone(), newest: None };
+            if let Some(own) = own {
+                let bucket = self.stores.bucket(&found.url)?;
+                found.include(&bucket, name, &own.archive).await?;
+                let is_starting = view.is_some_and(|it| it.deleted.is_none())
+                    && !origin.is_some_and(|it| it.supersedes)
+                    && found.histories.of_archive(&own.archive).is_none();
+                found.newest = (is_starting && selector.from.is_none()).then(|| own.archive.clone());
+            }
+            let current =
+                view.and_then(|it| catalog.history_of(it, &found.histories)).map(|it| it.id.clone());
+            found.narrow(
+                &catalog.backups.cluster,
+                origin.map_or("", |it| it.archive.as_str()),
+                current.as_deref(),
+            )?;
+            Ok(found)
+        })
+    }
+}
+
+impl HubHistory {
+    /// Adds the archive of a hub that a replacement has renamed, whose descriptor has the former name.
+    pub(in crate::backup) async fn include(
+        &mut self,
+        bucket: &Bucket,
+        hub: &str,
+        id: &str,
+    ) -> Result<(), Error> {
+        if self.histories.of_archive(id).is_some() {
+            return Ok(());
+        }
+        let (archive, descriptor) = match bucket.open(id).await {
+            Err(Error::Missing(_)) => return Ok(()),
+            opened => opened?,
+        };
+        let (at, cluster) = (descriptor.started, descriptor.cluster.clone());
+        let record = Record { at, cluster, archive: id.to_owned(), is_derived: true, ..Record::default() };
+        self.histories.all.push(History::new(hub, record));
+        self.histories.archives.insert(id.to_owned(), (archive, descriptor));
+        Ok(())
+    }
+
+    /// Keeps the histories that involve `cluster` or contain `archive`, or else the only one. `current` moves last.
+    pub(in crate::backup) fn narrow(
+        &mut self,
+        cluster: &str,
+        archive: &str,
+        current: Option<&str>,
+    ) -> Result<(), OperationError> {
+        let Histories { all, unreadable, .. } = &mut self.histories;
+        let is_ours = |it: &History| it.involves(cluster) || it.founding(archive).is_some();
+        if let Some(only) = &self.only {
+            all.retain(|it| it.founding(only).is_some());
+            unreadable.retain(|id, _| id == only);
+        } else if all.iter().any(is_ours) {
+            all.retain(is_ours);
+        } else if all.windows(2).any(|pair| pair[0].head().cluster != pair[1].head().cluster) {
+            let show = |it: &Record| format!("{} (started {})", it.archive, show_time(it.time()));
+            let choices = Vec::from_iter(all.iter().flat_map(History::archives).map(show)).join(", ");
+            return Err(OperationError::RestoreRefused(format!(
+                "several clusters back up a hub {:?} to {}; pass --archive with one of {choices}",
+                all[0].hub, self.url
+            )));
+        }
+        all.sort_by_key(|it| Some(it.id.as_str()) == current);
+        // Without a record, an unreadable descriptor may be that of the hub's newest archive.
+        let is_certain = current.is_some() || all.last().is_some_and(|it| !it.head().is_derived);
+        let head = all.last().map(|it| &it.head().archive);
+        let matters = |id: &String, error: &Error| {
+            !is_certain || (Some(id) == head && !error.is_damage()) || self.only.is_some()
+        };
+        match unreadable.iter().find(|(id, error)| matters(id, error)) {
+            Some((_, error)) => Err(error.clone().into()),
+            None => Ok(()),
+        }
+    }
+
+    /// The archives that have not expired: the current one, and then the others, newest first.
+    pub fn archives(&self) -> Vec<(Archive, Descriptor)> {
+        let mut records = Vec::from_iter(self.histories.all.iter().flat_map(History::archives));
+        records.retain(|it| self.only.as_ref().is_none_or(|only| *only == it.archive));
+        records.sort_by_key(|it| Reverse((Some(&it.archive) == self.live_at(None), it.time())));
+        records.iter().filter_map(|it| self.histories.archives.get(&it.archive).cloned()).collect()
+    }
+
+    /// The records in the types of the admin API, oldest first.
+    pub fn report(&self) -> Vec<api::BackupHistoryRecord> {
+        let records = self.histories.all.iter().flat_map(|it| &it.records).map(|it| {
+            let is_branch = !it.parent.is_empty() && it.parent != it.archive;
+            api::BackupHistoryRecord {
+                at: show_time(it.time()),
+                cause: it.cause().name().to_owned(),
+                archive: it.archive.clone(),
+                cluster: it.cluster.clone(),
+                parent: is_branch.then(|| it.parent.clone()),
+                restored_to: it.cut_at.map(|at| show_time(at.into())),
+            }
+        });
+        records.collect()
+    }
+
+    /// The archive that the hub was writing at a time, or wrote last.
+    fn live_at(&self, at: Option<Timestamp>) -> Option<&String> {
+        let all = &self.histories.all;
+        self.only.as_ref().or(match at {
+            Some(at) => all.iter().rev().find_map(|it| it.at(at)).map(|it| &it.archive),
+            None => self.newest.as_ref().or(all.last().map(|it| &it.head().archive)),
+        })
+    }
+
+    /// The cut at a time, from the archive that was live then, or else from any that covers the time.
+    ///
+    /// An older archive never stands in for the newest cut, nor for a damaged one.
+    pub fn point(&self, at: Option<Timestamp>) -> BoxFuture<'_, Result<RestorePoint, Error>> {
+        Box::pin(async move {
+            let (archives, live) = (self.archives(), self.live_at(at));
+            if let Some(error) = live.and_then(|id| self.histories.unreadable.get(id)) {
+                return Err(error.clone());
+            }
+            if let Some(opened) = archives.iter().find(|it| Some(&it.0.id) == live) {
+                match self.point_in(opened, at).await {
+                    Err(Error::NoRestorePoint(_)) if archives.len() > 1 => {}
+                    found => return found,
+                }
+            }
+            if archives.is_empty() {
+                return Err(Error::NoRestorePoint(format!("{} holds no backup of it", self.url)));
+            }
+            let reads: Vec<_> = archives.iter().map(|it| intact_ranges(&it.0)).collect();
+            let ranges = try_join_all(reads).await?;
+            let covering =
+                ranges.iter().position(|of| of.iter().any(|it| Some(it.from) <= at && at <= Some(it.to)));
+            match covering {
+                Some(index) => self.point_in(&archives[index], at).await,
+                None => Err(Error::NoRestorePoint(self.explain(at, &ranges.concat()))),
+            }
+        })
+    }
+
+    async fn point_in(
+        &self,
+        opened: &(Archive, Descriptor),
+        at: Option<Timestamp>,
+    ) -> Result<RestorePoint, Error> {
+        let (archive, descriptor) = opened.clone();
+        let cut = Timeline::load(&archive).await?.cut(at).await?;
+        Ok(RestorePoint { url: self.url.clone(), archive, descriptor, cut })
+    }
+
+    fn explain(&self, at: Option<Timestamp>, ranges: &[RestoreRange]) -> String {
+        let before = ranges.iter().map(|it| it.to).filter(|to| at.is_none_or(|at| *to < at)).max();
+        let after = ranges.iter().map(|it| it.from).filter(|from| at.is_some_and(|at| at < *from)).min();
+        match (before.map(show_time), after.map(show_time)) {
+            (Some(before), _) if at.is_none() => {
+                let branch = self.histories.all.last().and_then(|it| it.head().cut_at);
+                let time = branch.filter(|_| self.newest.is_none()).map_or(before, |it| show_time(it.into()));
+                format!(
+                    "its newest archive has no restore point; for the state before that archive, pass --at {time}"
+                )
+            }
+            (Some(before), Some(after)) => format!("the backup has a gap from {before} to {after}"),
+            (Some(before), None) => format!("the latest restore point is {before}"),
+            (None, Some(after)) => format!("the earliest restore point is {after}"),
+            (None, None) => "none of its archives has a restore point".to_owned(),
+        }
+    }
+}
+
+async fn intact_ranges(archive: &Archive) -> Result<Vec<RestoreRange>, Error> {
+    match async { Timeline::load(archive).await?.ranges().await }.await {
+        Err(error) if error.is_damage() => Ok(Vec::new()),
+        ranges => ranges,
+    }
+}

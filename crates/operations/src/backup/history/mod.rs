@@ -1,0 +1,42 @@
+//! Hub histories on a running node. Their format and rules are in `archive::history`.
+
+mod expiry;
+mod lookup;
+mod ownership;
+mod takeover;
+mod watcher;
+
+use std::sync::Arc;
+
+use archive::history::{Histories, LocalCatalog};
+pub use lookup::HubHistory;
+pub(super) use ownership::Ownership;
+use procedures::OperationError;
+use runtime::tasks::Supervisor;
+pub use takeover::Blocker;
+
+use super::{BackupService, ObjectStores};
+
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    watcher::spawn(service, tasks);
+    expiry::spawn(service, tasks);
+}
+
+impl ObjectStores {
+    /// All histories of a hub name in a location.
+    pub(crate) async fn histories(&self, url: &str, hub: &str) -> Result<Histories, OperationError> {
+        let bucket = self.bucket(url)?;
+        Ok(Histories::load_with(&bucket, hub, &self.hub_names).await?)
+    }
+
+    async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
+        let catalog = self.node.catalog();
+        Ok(LocalCatalog {
+            hubs: catalog.hubs().await?,
+            backups: catalog.backups().await?,
+            recoveries: catalog.recoveries().await?,
+            generation: catalog.cluster_settings().await?.backup_generation,
+            now: self.node.now(),
+        })
+    }
+}

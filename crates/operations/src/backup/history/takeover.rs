@@ -1,0 +1,153 @@
+//! Takeovers: which owner a restore supersedes, and whether that owner may still be running at the thaw.
+
+use std::time::Duration;
+
+use archive::history::{Cause, Histories, History, activity, incarnation};
+use archive::{Error, show_time};
+use engine::catalog::HubView;
+use engine::catalog::backup::{Activity, Origin, TAKEOVER_SINCE, Takeover};
+use engine::time::Timestamp;
+use procedures::OperationError;
+
+use super::watcher::CHECK_INTERVALS;
+use crate::backup::BackupService;
+use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
+
+/// Upload intervals within which even an idle owner writes a head.
+const SILENT_INTERVALS: u32 = CHECK_INTERVALS + 3;
+/// How long a thaw waits for the store before it asks the operator to decide.
+const STORE_WAIT: Duration = Duration::from_secs(20);
+
+/// Why a takeover needs more than the operator's attestation.
+#[derive(Debug, Clone)]
+pub struct Blocker {
+    /// What was observed.
+    pub why: String,
+    /// Set if waiting this long suffices, unless the source uploads again.
+    pub ends_in: Option<Duration>,
+    /// The owner's archive; `None` if the history cannot be read.
+    pub(in crate::backup) head: Option<String>,
+}
+
+async fn owner_activity(histories: &Histories, history: &History) -> Result<Activity, Error> {
+    match histories.archives.get(&history.head().archive) {
+        Some((archive, _)) => activity(archive).await,
+        None => Ok(Activity::default()),
+    }
+}
+
+impl BackupService {
+    /// Makes a restore a takeover if it continues a hub that this catalog does not own. A copy continues none.
+    pub(in crate::backup) async fn plan_takeover(
+        &self,
+        plan: &mut RestorePlan,
+        replaced: Option<&HubView>,
+        of_cluster: bool,
+    ) -> Result<(), OperationError> {
+        let (name, source) = (plan.job.hub.name.clone(), plan.point.url.clone());
+        let at_source = self.stores.histories(&source, &name).await?;
+        let own_url = replaced.map_or("", |it| it.backup.url.as_str());
+        let at_own = match own_url {
+            "" => Histories::default(),
+            url if url == source => at_source.clone(),
+            // That store may be the one that was lost. If it returns with a later owner, the hub freezes.
+            url => self.stores.histories(url, &name).await.unwrap_or_default(),
+        };
+        let catalog = self.stores.local_catalog().await?;
+        let own = replaced.and_then(|old| catalog.history_of(old, &at_own));
+        // The source may be an older copy of the hub's own location.
+        let restored =
+            at_source.of_archive(&plan.point.archive.id).filter(|it| own.is_none_or(|own| own.id != it.id));
+        let origin = &mut plan.job.origin;
+        for (url, histories, history) in [(own_url, &at_own, own), (source.as_str(), &at_source, restored)] {
+            let Some(history) = history else { continue };
+            let highest = history.records.iter().map(|it| it.lineage).max().unwrap_or(0);
+            let (is_owned, head) = (catalog.owns(history), history.head());
+            origin.lineage =
+                origin.lineage.max(highest.saturating_add(if is_owned { 1 } else { LINEAGE_LEAP }));
+            if is_owned || origin.supersedes {
+                continue;
+            }
+            origin.supersedes = true;
+            if self.node.catalog().has_edition(TAKEOVER_SINCE).await? {
+                let of_cluster = of_cluster
+                    || replaced
+                        .and_then(|it| it.origin.as_ref())
+                        .is_some_and(|it| it.is_cluster_restore() && it.taken_archive() == head.archive);
+                let (seen, archive) = (owner_activity(histories, history).await?, head.archive.clone());
+                origin.takeover = Some(Box::new(Takeover { url: url.to_owned(), archive, seen, of_cluster }));
+            }
+            plan.warnings.push(format!(
+                "The thaw takes the hub over from cluster {}. If that cluster runs, it accepts writes until it next \
+                 reads the store, for up to {:?}, and then freezes the hub permanently. To test the backup, pass \
+                 --rehearsal.",
+                head.cluster,
+                self.node.config().backup.interval * CHECK_INTERVALS
+            ));
+        }
+        Ok(())
+    }
+
+    /// Looks for signs that the owner has run since the restore. Fails if a third cluster has taken over meanwhile.
+    pub(in crate::backup) async fn check_takeover(
+        &self,
+        view: &HubView,
+        origin: &Origin,
+    ) -> Result<Option<Blocker>, OperationError> {
+        let cause = match tokio::time::timeout(STORE_WAIT, Box::pin(self.find_blocker(view, origin))).await {
+            Ok(Err(OperationError::Archive(error))) => error.to_string(),
+            Err(_) => format!("the backup store did not respond within {STORE_WAIT:?}"),
+            Ok(found) => return found,
+        };
+        Ok(Some(Blocker {
+            why: format!("its source cannot be checked or fenced: {cause}"),
+            ends_in: None,
+            head: None,
+        }))
+    }
+
+    async fn find_blocker(&self, view: &HubView, origin: &Origin) -> Result<Option<Blocker>, OperationError> {
+        let (taken, me) = (origin.taken_archive(), incarnation(view));
+        let histories = self.stores.histories(origin.taken_url(), &view.name).await?;
+        let history =
+            histories.of_archive(taken).ok_or_else(|| Error::Missing(format!("archives/{taken}")))?;
+        let (head, planned) = (history.head(), origin.takeover.as_deref());
+        // An earlier thaw was interrupted.
+        if head.incarnation == me || head.archive == view.backup.archive {
+            return Ok(None);
+        }
+        if history
+            .after(taken)
+            .any(|it| it.cause().is_transfer() && (planned.is_some() || it.time() > view.created))
+        {
+            return Err(OperationError::Superseded(view.name.clone()));
+        }
+        let (seen, cluster) = (owner_activity(&histories, history).await?, &head.cluster);
+        let last = Timestamp::from(seen.at).max(head.time());
+        let has_uploaded = planned.map_or(last > view.created, |it| it.seen != seen);
+        let silence = self.node.config().backup.interval * SILENT_INTERVALS;
+        let (left, mut ends_in) = (silence.saturating_sub(self.now().since(last.min(view.created))), None);
+        let why = if let Some(claim) = history.claim.as_ref().filter(|it| it.by != me) {
+            format!("another cluster began to take it over at {}", show_time(claim.at.into()))
+        } else if head.archive != taken || has_uploaded {
+            format!(
+                "its source, cluster {cluster}, has uploaded to archive {} since the restore",
+                head.archive
+            )
+        } else if head.cause() == Cause::Detached {
+            format!(
+                "its source, cluster {cluster}, has disabled or moved its backup and would not notice a takeover"
+            )
+        } else if origin.is_cluster_restore() || head.cause() == Cause::Deleted || left.is_zero() {
+            return Ok(None);
+        } else {
+            // Nobody has declared that cluster lost, and the operator may have wanted a copy.
+            ends_in = Some(left);
+            format!(
+                "its source, cluster {cluster}, was running at {}, less than {silence:?} ago",
+                show_time(last)
+            )
+        };
+        Ok(Some(Blocker { why, ends_in, head: Some(head.archive.clone()) }))
+    }
+}
