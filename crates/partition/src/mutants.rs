@@ -52,6 +52,7 @@ pub const ALL: &[&str] = &[
     "node-lease-by-the-wall-clock",
     "joined-before-all-know-it",
     "lock-request-overtakes",
+    "batch-of-lost-entries-accepted",
     "only-voter-listens-to-nobody",
     "queued-write-sent-unmarked",
     "queued-write-forgets-its-first-attempt",

@@ -159,6 +159,7 @@ pub fn answer(batch: &Batch, epoch: Epoch, taken: usize) -> CompleteEntityBatch 
         delivered: u32::try_from(batch.operations.len()).unwrap_or(u32::MAX),
         results: vec![OperationResult::default(); taken],
         state: Some(ledger.to_text()),
+        built_at: batch.built_at,
         ..CompleteEntityBatch::default()
     }
 }

@@ -212,7 +212,11 @@ impl World {
                 self.checkers.results.on_turn(&instance, &execution, turn, item)
             }
             Some(Done::Activity { key, mark }) => self.checkers.results.on_activity(&key, &mark),
-            Some(Done::Batch { entity, epoch }) => self.checkers.results.on_owner(&entity, epoch, taken),
+            Some(Done::Batch { entity, epoch }) => {
+                // A later leader of the same owner may accept it.
+                let term = taken.map_or(epoch.term, |taken| taken.term.max(epoch.term));
+                self.checkers.results.on_owner(&entity, Epoch { term, ..epoch }, taken)
+            }
             Some(Done::Mismatch) => {
                 require(false, "MismatchesAreHeld", || format!("item {item} was accepted"))
             }

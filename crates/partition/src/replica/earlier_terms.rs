@@ -8,6 +8,7 @@ use engine::partition::command::CompleteEntityBatch;
 
 use crate::core::Partition;
 use crate::dispatch::RETENTION_SINCE;
+use crate::mutants;
 
 /// A batch from before this many elections runs again.
 const TERMS_MAX: usize = 16;
@@ -29,7 +30,9 @@ impl Partition {
     pub(crate) fn adopt_batch_result(&self, result: &mut CompleteEntityBatch) {
         let built_at = std::mem::take(&mut result.built_at);
         let end = self.term_ends.iter().find(|end| end.term == result.epoch.term);
-        if end.is_some_and(|end| (1..=end.index).contains(&built_at)) {
+        if end.is_some_and(|end| {
+            (1..=end.index).contains(&built_at) || mutants::active("batch-of-lost-entries-accepted")
+        }) {
             result.epoch.term = self.group.term();
         }
     }
