@@ -9,6 +9,7 @@ use engine::event::{ActionKind, FailureDetails};
 use engine::partition::command::ReplayCheck;
 use outlast_proto::durable_task::OrchestrationStatus;
 
+use super::tokenless::java;
 use super::turn;
 use super::wire::TurnAnswer;
 use crate::grpc::call::{Call, is_rust_sdk};
@@ -41,6 +42,11 @@ impl Sender<'_> {
         }
     }
 
+    /// A lower id marks a failure of the SDK or the gateway, not of the code.
+    fn first_id(self) -> i32 {
+        i32::from(!matches!(self, Self::Unary(call) if java::speaks(call)))
+    }
+
     fn is_dapr(self) -> bool {
         matches!(self, Self::Unary(call) if call.peer.is_dapr.load(Ordering::Relaxed))
     }
@@ -70,7 +76,8 @@ pub(super) fn of(
         report.map(|(failure, _)| failure).or_else(|| answer.actions.iter().find_map(turn::failure));
     // A worker that fails other versions was configured to do so.
     let rejects_version = failure.is_some_and(|it| it.error_type.contains("Version"));
-    let end = end_id(answer).filter(|_| !rejects_version && sender.numbers_end(answer, failure));
+    let end = end_id(answer)
+        .filter(|id| !rejects_version && sender.numbers_end(answer, failure) && *id >= sender.first_id());
     let may_hold = (report.is_some() || end.is_some()) && (matches!(sender, Sender::Unproven(_)) || holds());
     // Any Dapr turn may lack a patch.
     if !may_hold && !sender.is_dapr() {
@@ -97,13 +104,15 @@ pub(super) fn reported(answer: &TurnAnswer) -> Option<(&FailureDetails, &str)> {
     })
 }
 
-/// The id of the action with which the code ended its execution.
+/// The first id that the code used to end its execution, which includes releasing its locks.
 fn end_id(answer: &TurnAnswer) -> Option<i32> {
-    answer.actions.iter().find_map(|action| {
+    let end = answer.actions.iter().find_map(|action| {
         let Some(ActionKind::CompleteOrchestration(end)) = &action.kind else { return None };
-        (action.id >= 0 && end.orchestration_status != OrchestrationStatus::Terminated as i32)
-            .then_some(action.id)
-    })
+        (end.orchestration_status != OrchestrationStatus::Terminated as i32).then_some(action.id)
+    })?;
+    let messages =
+        answer.actions.iter().filter(|it| matches!(it.kind, Some(ActionKind::SendEntityMessage(_))));
+    Some(messages.map(|action| action.id).fold(end, i32::min))
 }
 
 /// One bounded line.
