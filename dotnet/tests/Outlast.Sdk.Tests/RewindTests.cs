@@ -96,9 +96,12 @@ public sealed class RewindTests : SdkTest
         Assert.Equal(["bad"], runs);
     }
 
-    [Fact]
-    public async Task NonDeterministicReleaseRunsNothingAndIsUndoneByARewind()
+    [Theory]
+    [InlineData("hold")]
+    [InlineData("fail")]
+    public async Task NonDeterministicReleaseRunsNothingAndCanBeUndone(string policy)
     {
+        await Node.CliAsync("hub", "limit", "default", "--on-nondeterminism", policy);
         isBroken = false;
         Orchestration("Order", async context =>
         {
@@ -115,9 +118,12 @@ public sealed class RewindTests : SdkTest
         await CustomStatusAsync(id, "waiting");
         isBroken = true;
         await Client.RaiseEventAsync(id, "finish", "done");
-        Assert.EndsWith("NonDeterministicOrchestrationException", (await FailureAsync(id)).ErrorType);
+        await Wait.ForAsync(
+            () => Node.CliAsync("instance", "show", id), shown => shown.Contains("NonDeterministicOrchestrationException", StringComparison.Ordinal));
+        Assert.Equal(policy == "hold" ? Running : Failed, await StatusAsync(id));
         Assert.Single((await Client.GetOrchestrationHistoryAsync(id)).OfType<TaskScheduledEvent>());
-        Assert.Equal("done", await RepairAsync(id));
+        isBroken = false;
+        Assert.Equal("done", policy == "hold" ? await OutputAsync<string>(id) : await RepairAsync(id));
     }
 
     private static Task<string> StepAsync(TaskOrchestrationContext context, string name, int? attempts = null) =>

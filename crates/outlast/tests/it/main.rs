@@ -26,6 +26,7 @@ mod entities;
 mod explorer;
 mod guards;
 mod guides;
+mod holding;
 mod isolation;
 mod javascript;
 mod links;

@@ -71,13 +71,18 @@ public abstract class CSharpScenarios(Backend backend, string runtime) : CommonS
     }
 
     [Fact]
-    public async Task NonDeterminismIsReportedWithItsType()
+    public async Task NonDeterminismHoldsTheInstance()
     {
-        Assert.Contains("Non-Deterministic", await App.OutputAsync<string>(await App.StartAsync("Changing", 1, Id), "Failed"));
-        if (!Backend.IsAzureStorage)
+        await App.StartAsync("Changing", 1, Id);
+        if (Backend.IsAzureStorage)
         {
-            Assert.Contains("NonDeterministicOrchestrationException", await Node.CliAsync("instance", "show", Id, "--hub", "orders", "-o", "json"));
+            Assert.Contains("Non-Deterministic", await App.OutputAsync<string>(Id, "Failed"));
+            return;
         }
+        var held = await Wait.ForAsync(
+            () => Node.CliAsync("instance", "show", Id, "--hub", "orders", "-o", "json"), shown => shown.Contains("OL-3040", StringComparison.Ordinal));
+        Assert.Contains("NonDeterministicOrchestrationException", held);
+        await Node.CliAsync("instance", "terminate", Id, "--hub", "orders", "--yes");
     }
 }
 

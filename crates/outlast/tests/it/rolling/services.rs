@@ -66,7 +66,7 @@ fn a_broken_service_rolls_back_after_one_domain_and_a_good_one_survives_a_leader
 }
 
 #[test]
-fn a_worker_that_fails_or_retires_orchestrations_is_rolled_back() {
+fn a_worker_that_fails_retires_or_cannot_replay_orchestrations_is_rolled_back() {
     let scratch = Scratch::new();
     let server = &Server::start_with(&scratch.join("data"), HOSTING);
     server.ask(&words("instance start waits --id open"));
@@ -89,4 +89,16 @@ fn a_worker_that_fails_or_retires_orchestrations_is_rolled_back() {
     assert!(failure.contains("1 orchestration instances failed"), "{failure}");
     server.ask(&words("instance start greet --id after"));
     assert_eq!(poll(server, "instance show after", |it| it["status"] == "completed")["output"], "first");
+
+    server.ask(&words("hub limit default --on-nondeterminism hold"));
+    start(
+        server,
+        3,
+        "service upgrade app --no-wait --env RELEASE=incompatible --observe 1h --unhealthy-timeout 3s",
+    );
+    poll(server, "upgrade status 3", |it| it["nodes"][0]["state"] == "observing");
+    server.ask(&words("instance raise open go"));
+    let failure = ends_as(server, 3, "rolled_back");
+    assert!(failure.contains("1 instance is held"), "{failure}");
+    poll(server, "instance show open", |it| it["status"] == "completed");
 }

@@ -1,5 +1,6 @@
 """Assertions shared by the dialect scenarios."""
 
+import time
 from collections.abc import Callable
 
 import grpc
@@ -14,3 +15,11 @@ def refusal(call: Callable[[], object]) -> str:
     except grpc.RpcError as error:
         return f"{error.code().name} {dict(error.trailing_metadata()).get('outlast-code')} {error.details()}"
     raise AssertionError("the call succeeded")
+
+
+def until(condition: Callable[[], object]) -> None:
+    """Polls until the condition holds."""
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.02)

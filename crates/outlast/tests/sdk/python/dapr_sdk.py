@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Any
 
 import dapr.ext.workflow as wf
-from checks import TIMEOUT, refusal
+from checks import TIMEOUT, refusal, until
 
 Steps = Generator[Any, Any, Any]
 Context = wf.DaprWorkflowContext
@@ -19,6 +19,7 @@ logging.disable(logging.INFO)
 HOST, PORT = sys.argv[1].split(":")
 client = wf.DaprWorkflowClient(HOST, PORT)
 execution_ids: list[str] = []
+unpatched_runs: list[str] = []
 
 
 @contextmanager
@@ -49,6 +50,8 @@ def worker(*versions: str, has_patch: bool) -> Iterator[None]:
         early = has_patch and ctx.is_patched("early")
         yield ctx.wait_for_external_event("go")
         late = has_patch and ctx.is_patched("late")
+        if not has_patch:
+            unpatched_runs.append(ctx.instance_id)
         yield ctx.create_timer(MOMENT)
         return [early, late]
 
@@ -123,6 +126,12 @@ with worker("v2", has_patch=True):
     assert output(started("patched")) == [True, True]
     client.raise_workflow_event(on_v1, "go")
     assert output(started("versioned")) == "v2"
+    with_patch = started("patched")
+
+with worker("v2", has_patch=False):
+    client.raise_workflow_event(with_patch, "go")
+    until(lambda: unpatched_runs.count(with_patch) >= 2)
 
 with worker("v1", "v2", has_patch=True):
     assert output(on_v1) == "v1", "it waited for a worker with its version"
+    assert output(with_patch) == [True, True], "it was held until the patch returned"

@@ -143,9 +143,10 @@ def assert_refused(request):
 
 
 def oversized():
+    """The instance `large` starts while the last known worker could receive it."""
+    client.schedule_new_orchestration(collect, instance_id="large", input="x" * 5_000_000)
     start_worker()
     send = start_collector("healthy")
-    client.schedule_new_orchestration(collect, instance_id="large", input="x" * 5_000_000)
     send(3_000_000)
     assert_refused(lambda: send(2_000_000))
     assert_refused(lambda: client.signal_entity(EntityInstanceId("store", "a"), "put", input="x" * 5_000_000))

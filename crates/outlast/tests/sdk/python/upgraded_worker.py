@@ -1,11 +1,13 @@
 """A hosted worker whose release is chosen by the variable RELEASE.
 
-`failing` fails every greeting, and `retiring` no longer registers `waits`. Other values are good releases.
+`failing` fails every greeting, `retiring` no longer registers `waits`, and `incompatible` removes a step from it.
+Other values are good releases.
 """
 
 import os
 import signal
 from collections.abc import Generator
+from datetime import timedelta
 
 from durabletask import task
 from durabletask.worker import TaskHubGrpcWorker
@@ -20,6 +22,8 @@ def greet(_: task.OrchestrationContext, __: object) -> str:
 
 
 def waits(ctx: task.OrchestrationContext, _: object) -> Generator[task.Task[object], object, None]:
+    if RELEASE != "incompatible":
+        ctx.create_timer(timedelta(days=1))
     yield ctx.wait_for_external_event("go")
 
 

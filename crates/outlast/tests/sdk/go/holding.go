@@ -1,0 +1,28 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/microsoft/durabletask-go/task"
+)
+
+// The first replays have incompatible code. This needs a hub that holds instances, so it is not listed.
+func holding(s *server) {
+	var runs atomic.Int32
+	defer s.worker(functions{"plusOne": plusOne, "order": func(ctx *task.OrchestrationContext) (any, error) {
+		switch runs.Add(1) {
+		case 2:
+			return nil, fmt.Errorf("the order failed: %w", ctx.CreateTimer(deadline).Await(nil))
+		case 3:
+			return nil, errors.New("this release fails in replay")
+		case 4:
+			return "too early", nil
+		}
+		var number int
+		err := ctx.CallActivity("plusOne", task.WithActivityInput(1)).Await(&number)
+		return number, err
+	}})()
+	same(s.output(s.start("order")), "2")
+}
