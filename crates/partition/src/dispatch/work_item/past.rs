@@ -35,6 +35,8 @@ pub enum Past {
 impl Past {
     /// The delivery of a turn to a worker that supports `self`. `is_sticky`: it was asked to cache the previous turn.
     pub(in crate::dispatch) fn choose(self, turn: &view::Turn, is_sticky: bool, turns_held: u32) -> Self {
+        // After a reset, the worker has cached a history that no longer exists.
+        let is_sticky = is_sticky && turn.turn > 1;
         if matches!(self, Self::Inline | Self::Streamed) {
             self
         } else if turn.past_bytes >= LONG_BYTES_MIN {

@@ -158,6 +158,8 @@ fn a_short_history_is_cached_by_busy_workers_and_omitted_only_after_a_call() {
             expected,
             "{worker:?} {is_sticky} {held} {sized:?}"
         );
+        let after_reset = view::Turn { turn: 1, ..sized };
+        assert!(!worker.choose(&after_reset, is_sticky, held).is_omitted());
     }
 }
 
