@@ -16,12 +16,49 @@ operations! {
     /// Sends a one-way operation to an entity.
     fn signal_entity(hub: &str, id: &str, name: &str) -> Done =
         POST "/api/v1/hubs/{hub}/entities/{id}/signals/{name}", query: SignalQuery, payload: RawValue;
-    /// Resumes a stuck entity.
+    /// Lists the signals that are scheduled for an entity.
+    fn list_entity_signals(hub: &str, id: &str) -> ScheduledSignals =
+        GET "/api/v1/hubs/{hub}/entities/{id}/signals", query: SignalsQuery;
+    /// Cancels an entity's scheduled signals, and discards those that it sends to itself until it is resumed.
+    fn stop_entity(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/entities/{id}/stop";
+    /// Resumes a stuck or stopped entity.
     fn resume_entity(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/entities/{id}/resume";
     /// Releases the lock that an instance holds on an entity.
     fn unlock_entity(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/entities/{id}/unlock", query: UnlockQuery;
     /// Deletes an entity's state.
     fn delete_entity(hub: &str, id: &str) -> Purged = DELETE "/api/v1/hubs/{hub}/entities/{id}";
+}
+
+/// Selects a page of scheduled signals.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct SignalsQuery {
+    /// The `next` value of the previous page.
+    pub cursor: Option<String>,
+}
+
+/// A page of the signals that are scheduled for an entity.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ScheduledSignals {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Whether the signals that the entity sends to itself are discarded.
+    pub stopped: bool,
+    /// By due time. May be empty although more follow.
+    pub signals: Vec<ScheduledSignal>,
+    /// Pass as `cursor` to get the next page. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// A signal that is not due yet.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ScheduledSignal {
+    /// Operation name.
+    pub operation: String,
+    /// When it enters the mailbox.
+    pub due_at: String,
 }
 
 /// Query parameters of an unlock.

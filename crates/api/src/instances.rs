@@ -34,9 +34,6 @@ operations! {
         POST "/api/v1/hubs/{hub}/instances/{id}/resume", body: Reason;
     /// Restarts a finished instance with the same ID, name, version, input and tags.
     fn restart_instance(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/instances/{id}/restart";
-    /// Retries the failed steps of a failed instance.
-    fn rewind_instance(hub: &str, id: &str) -> Done =
-        POST "/api/v1/hubs/{hub}/instances/{id}/rewind", query: RewindQuery, body: Reason;
     /// Terminates an instance and, by default, its sub-orchestrations.
     fn terminate_instance(hub: &str, id: &str) -> Done =
         POST "/api/v1/hubs/{hub}/instances/{id}/terminate", body: Termination;
@@ -460,6 +457,8 @@ pub struct InstanceQuery {
     /// Last changed or finished before this time (RFC 3339).
     #[param(format = DateTime)]
     pub updated_before: Option<String>,
+    /// Only instances that are not sub-orchestrations.
+    pub roots: Option<bool>,
     /// Include inputs, outputs and custom statuses.
     #[serde(default)]
     #[param(required = false)]
@@ -491,18 +490,6 @@ pub struct PageQuery {
     pub limit: Option<usize>,
     /// The `next` value of the previous page, requested with the same filters.
     pub cursor: Option<String>,
-}
-
-/// Options for rewinding an instance.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub struct RewindQuery {
-    /// Also retry steps that failed while other branches continued. If the orchestration had caught such a
-    /// failure, only a restart can recover it afterwards.
-    #[serde(default)]
-    #[param(required = false)]
-    pub all_failures: bool,
 }
 
 /// Options for purging an instance.

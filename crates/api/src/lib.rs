@@ -36,6 +36,7 @@ mod partitions;
 mod problem;
 mod recoveries;
 mod recovery;
+mod rewind;
 mod schedules;
 mod search;
 mod services;
@@ -67,6 +68,7 @@ pub use partitions::*;
 pub use problem::*;
 pub use recoveries::*;
 pub use recovery::*;
+pub use rewind::*;
 pub use schedules::*;
 pub use search::*;
 pub use services::*;
@@ -102,6 +104,7 @@ pub fn operations() -> Vec<Operation> {
         data_loss::operations(),
         recovery::operations(),
         schedules::operations(),
+        rewind::operations(),
         search::operations(),
         services::operations(),
         session::operations(),

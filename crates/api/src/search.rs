@@ -45,9 +45,9 @@ pub enum BulkAction {
     Resume,
     /// Terminates unfinished instances.
     Terminate,
-    /// Retries the failed steps of failed instances.
+    /// Retries the failed steps of failed root instances, and through them of their sub-orchestrations.
     Rewind,
-    /// Restarts finished instances.
+    /// Restarts finished root instances, and terminates their running sub-orchestrations.
     Restart,
     /// Purges finished instances.
     Purge,
@@ -66,6 +66,11 @@ impl BulkAction {
     /// All actions.
     pub const ALL: [Self; 6] =
         [Self::Suspend, Self::Resume, Self::Terminate, Self::Rewind, Self::Restart, Self::Purge];
+
+    /// Whether the action skips sub-orchestrations, because their roots run them again.
+    pub fn is_for_roots(self) -> bool {
+        matches!(self, Self::Rewind | Self::Restart)
+    }
 
     /// Whether the action applies to an instance in this state.
     pub fn applies_to(self, status: Status, is_stuck: bool) -> bool {
@@ -113,6 +118,9 @@ pub struct BulkResult {
     pub matched: u64,
     /// How many of them were changed. 0 in a dry run.
     pub changed: u64,
+    /// For rewind: how many of the changed instances retry no step, and fail again unless their code has changed.
+    #[serde(default)]
+    pub only_replayed: u64,
     /// The matches for which the action failed.
     pub failures: Vec<BulkFailure>,
     /// Only instances created before this time match. Pass a preview's value as `created_before` to exclude

@@ -21,7 +21,7 @@ use crate::partition::state::dedup::{OrphanRow, ReceivedRow};
 use crate::partition::state::entities::EntityRow;
 use crate::partition::state::entities::locks::{LockRequestRow, LockedRow};
 use crate::partition::state::entities::mailbox::MailKind;
-use crate::partition::state::entities::scheduled::ScheduledRow;
+use crate::partition::state::entities::scheduled::{ScheduledRow, StoppedRow};
 use crate::partition::state::finished::FinishedRow;
 use crate::partition::state::history::read_chunk;
 use crate::partition::state::inbox::InboxItem;
@@ -94,6 +94,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         keys::ENTITY_STATE => is::<ValueRow>(value),
         keys::MAILBOX => mailbox(value),
         keys::SCHEDULED => is::<ScheduledRow>(value),
+        keys::STOPPED => is::<StoppedRow>(value),
         keys::LOCK_REQUEST => is::<LockRequestRow>(value),
         keys::LOCKED => is::<LockedRow>(value),
         schedules::SCHEDULE => is::<schedules::ScheduleRow>(value),

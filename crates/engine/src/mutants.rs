@@ -29,6 +29,8 @@ pub const FEED_ACKNOWLEDGED_WHOLLY: &str = "feed-acknowledged-wholly";
 pub const LETTER_FORGOTTEN: &str = "letter-forgotten";
 /// A rewound instance waits for tasks that were open when it failed and were abandoned then.
 pub const REWIND_KEEPS_OPEN_TASKS: &str = "rewind-keeps-open-tasks";
+/// A reset loses the external events that arrived after its point.
+pub const RESET_DROPS_EVENTS: &str = "reset-drops-events";
 /// A restarted instance has lost its input.
 pub const RESTART_WITHOUT_INPUT: &str = "restart-without-input";
 /// A recursive termination does not reach the children's children.
@@ -146,6 +148,7 @@ pub const ALL: &[&str] = &[
     FEED_ACKNOWLEDGED_WHOLLY,
     LETTER_FORGOTTEN,
     REWIND_KEEPS_OPEN_TASKS,
+    RESET_DROPS_EVENTS,
     RESTART_WITHOUT_INPUT,
     RECURSION_STOPS_AT_CHILDREN,
     AGE_FROM_THE_START,

@@ -225,6 +225,7 @@ fn visit_command<E>(
         | Command::DeleteEntity(_)
         | Command::ReleaseLock(_)
         | Command::ResumeEntity(_)
+        | Command::StopEntity(_)
         | Command::StorePayload(_)
         | Command::ChangeSchedule(_)
         | Command::FireSchedule(_)

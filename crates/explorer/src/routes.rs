@@ -132,7 +132,7 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "drill" => pages::drills::show(ctx).await?,
         "audit" => pages::audit::log(ctx).await?,
         "approvals" => pages::audit::approvals(ctx).await?,
-        "action" => actions::page(ctx)?,
+        "action" => actions::page(ctx).await?,
         "bulk" => pages::bulk::preview(ctx).await?,
         "download" => return pages::download::file(ctx).await,
         _ => return Err(not_found("the explorer has no such page".to_owned())),

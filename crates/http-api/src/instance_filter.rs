@@ -11,6 +11,7 @@ use super::convert::status_name;
 
 /// Selects instances of a hub.
 #[derive(Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent query parameters")]
 pub struct Filter {
     /// Matches any of these. Empty matches all.
     pub statuses: Vec<StatusFilter>,
@@ -22,6 +23,8 @@ pub struct Filter {
     pub created_before: Option<Timestamp>,
     /// Whether to include inputs, outputs and custom statuses.
     pub values: bool,
+    /// Excludes sub-orchestrations.
+    pub roots: bool,
     /// The remaining conditions.
     pub attributes: Attributes,
 }
@@ -35,6 +38,9 @@ impl fmt::Debug for Filter {
         text.field("values", &self.values);
         if self.attributes != Attributes::default() {
             text.field("attributes", &self.attributes);
+        }
+        if self.roots {
+            text.field("roots", &true);
         }
         text.finish()
     }
@@ -113,6 +119,7 @@ impl Filter {
             prefix: self.prefix.clone(),
             created: Period::new(self.created_from, self.created_before),
             attributes: self.attributes.clone(),
+            roots: self.roots || action.is_some_and(api::BulkAction::is_for_roots),
             held_statuses: select(StatusFilter::Held).held_statuses,
             ..select(StatusFilter::Stuck)
         }

@@ -6,6 +6,7 @@
 
 use engine::partition::collections;
 use engine::partition::relations;
+use engine::partition::{entities::signals, rewind_preview};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -105,6 +106,10 @@ impl Partition {
             Query::Locks { after, limit } => {
                 QueryResult::Locks(self.see(|rows| view::locks(rows, after.as_ref(), *limit))?)
             }
+            Query::RewindPreview(command) => {
+                QueryResult::RewindPreview(self.see(|rows| rewind_preview::preview(rows, command))?)
+            }
+            Query::Signals(scan) => QueryResult::Signals(self.see(|rows| signals::scheduled(rows, scan))?),
             Query::Counts => QueryResult::Counts(self.see(view::counts)?),
             Query::Schedule { name } => QueryResult::Schedule(self.schedule(name)?.map(Box::new)),
             Query::Schedules { after, limit } => {

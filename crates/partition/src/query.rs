@@ -8,10 +8,12 @@ use std::ops::Range;
 pub use control::replicas::ReplicationProgress;
 use engine::catalog;
 use engine::id::{EntityId, HubId, InstanceId};
-use engine::partition::command::Parent;
+use engine::partition::command::{Parent, Rewind};
+use engine::partition::entities::signals::{SignalsPage, SignalsScan};
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
 use engine::partition::maintenance::{self, ParkedId, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
+use engine::partition::rewind_preview::Preview;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::search::{self, Matches};
 use engine::partition::view::{
@@ -129,6 +131,10 @@ queries! {
     Entities { filter: EntitiesFilter, after: Option<EntityId>, limit: usize } -> EntitiesPage;
     /// A page of locked entities and their waiters, ordered by id.
     Locks { after: Option<EntityId>, limit: usize } -> Vec<LockedEntity>;
+    /// What a rewind or reset would do. Needs cluster version 6.
+    RewindPreview(Box<Rewind>) -> Preview;
+    /// A page of an entity's scheduled signals. Needs cluster version 6.
+    Signals(SignalsScan) -> SignalsPage;
     /// Instances by status.
     Counts -> view::Counts;
     /// One schedule.

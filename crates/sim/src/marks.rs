@@ -59,6 +59,7 @@ pub const PARTITIONS: &[&str] = &[
     "purge by age in vain",
     "purge by age races with a new beginning",
     "instance rewound",
+    "instance reset",
     "instance restarted",
     "continue-as-new with events waiting",
     "event for another orchestration",

@@ -33,7 +33,20 @@ pub(crate) enum Entity {
     },
     /// Send a one-way operation to an entity
     Signal(Signal),
-    /// Retry stuck entities
+    /// List the signals that are scheduled for an entity
+    Signals {
+        /// Entity id: @name@key
+        id: String,
+    },
+    /// Cancel the scheduled signals of entities, and discard those that they send to themselves until they are resumed
+    Stop {
+        /// Entity ids, or - to read them from standard input
+        #[arg(required = true)]
+        ids: Vec<String>,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Retry stuck entities, and let stopped ones signal themselves again
     Resume {
         /// Entity ids, or - to read them from standard input
         #[arg(required = true)]
@@ -147,6 +160,11 @@ const FIELDS: &[Column<api::Entity>] = &[
     wide("PARTITION", |it, _| cell::plain(&it.partition)),
 ];
 
+const SIGNALS: &[Column<api::ScheduledSignal>] = &[
+    column("OPERATION", |it, _| cell::plain(&it.operation)),
+    column("DUE", |it, _| cell::plain(&it.due_at)),
+];
+
 const DELETED: &[Column<Outcome<api::Purged>>] = &[
     column("ID", |it, _| cell::plain(&it.id)),
     column("DELETED", |it, _| cell::plain(&it.applied.as_ref().map(|it| it.purged))),
@@ -172,6 +190,13 @@ impl Entity {
                         .await?;
                 output::show_rows(&Document::list("entities", vec![done]), CHANGED, global)
             }
+            Self::Signals { id } => signals(&id, global).await,
+            Self::Stop { ids, consent } => {
+                let ids = batch::ids(ids)?;
+                consent.check(&format!("stop {}, cancelling all scheduled signals", ids.join(", ")))?;
+                let stop = async |id: &str| api::stop_entity(hub, id).or_queue(false);
+                batch::each(&ids, stop, "entities", CHANGED, global).await
+            }
             Self::Resume { ids } => {
                 let resume = async |id: &str| api::resume_entity(hub, id).or_queue(false);
                 batch::each(&batch::ids(ids)?, resume, "entities", CHANGED, global).await
@@ -190,6 +215,24 @@ impl Entity {
             }
         }
     }
+}
+
+async fn signals(id: &str, global: &Global) -> Result<Exit, Failed> {
+    let (client, mut query, mut rows) = (Client::of(global), api::SignalsQuery::default(), Vec::new());
+    let stopped = loop {
+        let page = client.send(api::list_entity_signals(&global.hub, id, &query)).await?.value;
+        rows.extend(page.signals.into_iter().map(Document::new));
+        query.cursor = page.next;
+        if query.cursor.is_none() {
+            break page.stopped;
+        }
+    };
+    if stopped {
+        global.hint("the entity is stopped: its signals to itself are discarded until it is resumed");
+    }
+    let mut list = Document::list("signals", rows);
+    list.annotate("stopped", stopped);
+    output::show_rows(&list, SIGNALS, global)
 }
 
 impl List {

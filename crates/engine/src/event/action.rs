@@ -187,3 +187,10 @@ pub struct RewindOrchestration {
     #[prost(message, repeated, tag = "1")]
     pub new_history: Vec<HistoryEvent>,
 }
+
+impl From<super::TaskScheduled> for ScheduleTask {
+    fn from(task: super::TaskScheduled) -> Self {
+        let super::TaskScheduled { name, version, input, parent_trace_context, tags } = task;
+        Self { name, version, input, tags, parent_trace_context }
+    }
+}

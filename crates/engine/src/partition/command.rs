@@ -7,7 +7,7 @@
 //! validates a command when it builds it. `apply` assumes that it is well formed, and returns a
 //! refusal if the state does not allow it.
 
-pub use crate::partition::rerun::{Restart, Rewind, RewindChild};
+pub use crate::partition::rerun::{ChildRewind, RESET_SINCE, ResetPoint, Restart, Rewind, RewindChild};
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 240"
+        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 240, 260"
     )]
     pub command: Option<Command>,
 }
@@ -92,7 +92,7 @@ pub enum Command {
     /// Client: restart a finished instance.
     #[prost(message, tag = "18")]
     Restart(Restart),
-    /// Client: let a failed instance try its failed steps again.
+    /// Client: let a failed instance try its failed steps again, or reset an instance to a step.
     #[prost(message, tag = "19")]
     Rewind(Rewind),
     /// Client: redeliver dead letters.
@@ -110,6 +110,9 @@ pub enum Command {
     /// Client: resume a stuck entity.
     #[prost(message, tag = "23")]
     ResumeEntity(ResumeEntity),
+    /// Client: stop an entity that signals itself. From edition 6 on.
+    #[prost(message, tag = "260")]
+    StopEntity(StopEntity),
     /// Client: create or change a schedule.
     #[prost(message, tag = "26")]
     PutSchedule(PutSchedule),

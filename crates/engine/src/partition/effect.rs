@@ -191,6 +191,8 @@ pub enum Refusal {
     UsedEntities,
     /// The history is larger than one entry may rewrite ([`crate::limits::REWIND_BYTES_MAX`]).
     HistoryTooLarge,
+    /// The instance cannot be reset to that event. [`crate::partition::rewind_preview`] gives the cause.
+    InvalidResetPoint,
     /// The entity's mailbox is full ([`crate::limits::MAILBOX_LENGTH_MAX`]).
     MailboxFull,
     /// The partition has reached [`crate::limits::SCHEDULES_MAX`].

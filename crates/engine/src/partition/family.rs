@@ -43,5 +43,8 @@ pub fn children(
         let exists = row.standing() != ChildStatus::Removed;
         Child { instance: if exists { row.child } else { String::new() }, step: row.parent }
     };
-    Ok(earlier.iter().chain(&present).take(limit).map(|(_, bytes)| child(decode(bytes))).collect())
+    // The children that a reset discarded are later than those that it kept.
+    let mut all: Vec<_> = earlier.iter().chain(&present).collect();
+    all.sort_by_key(|(key, _)| keys::task_of(key));
+    Ok(all.into_iter().take(limit).map(|(_, bytes)| child(decode(bytes))).collect())
 }

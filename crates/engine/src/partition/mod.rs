@@ -29,6 +29,7 @@ pub(crate) mod state;
 pub mod view;
 mod waiting;
 
+pub use apply::rewind::preview as rewind_preview;
 pub use outstanding::{Cursor, outstanding};
 pub use state::status::StatusName;
 

@@ -85,6 +85,7 @@ impl Command {
             Self::DeleteEntity(command) => Some(&mut command.request),
             Self::ReleaseLock(command) => Some(&mut command.request),
             Self::ResumeEntity(command) => Some(&mut command.request),
+            Self::StopEntity(command) => Some(&mut command.request),
             Self::PutSchedule(command) => Some(&mut command.request),
             Self::ChangeSchedule(command) => Some(&mut command.request),
             Self::ImportInstance(command) => Some(&mut command.request),

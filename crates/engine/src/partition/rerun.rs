@@ -1,9 +1,12 @@
-//! Commands and the message that restart or rewind a finished instance.
+//! Commands and the message that restart, rewind or reset an instance.
 //!
 //! For replacing an instance by a start with the same id, see
 //! [`crate::partition::command::ReusePolicy`].
 
 use crate::partition::command::{RequestId, StartChild};
+
+/// First edition with resets, rewind previews, events kept for failed instances and recursive restarts.
+pub const RESET_SINCE: u32 = 6;
 
 /// Restarts a finished instance, keeping only its id, name, version, input and tags.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -17,6 +20,9 @@ pub struct Restart {
     /// 32 hex digits, minted at ingress.
     #[prost(string, tag = "3")]
     pub execution: String,
+    /// Terminates its running descendants, whose ids the new run may need. From edition 6.
+    #[prost(bool, tag = "4")]
+    pub recursive: bool,
 }
 
 /// Resumes a failed instance by removing the failed steps from its history, so that they run again.
@@ -35,10 +41,35 @@ pub struct Rewind {
     /// to children. Needs edition 4.
     #[prost(bool, tag = "4")]
     pub all_failures: bool,
+    /// Resets the instance to this point instead, whatever its status. Needs edition 6.
+    #[prost(message, optional, tag = "5")]
+    pub to: Option<ResetPoint>,
 }
 
-/// A rewound parent again awaits a child that had failed or been abandoned. A failed child is rewound too; a missing or
-/// terminated one is recreated.
+/// The first history event that a reset discards.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ResetPoint {
+    /// Its position, from 1. A result stands for the event that scheduled its step.
+    #[prost(uint64, tag = "1")]
+    pub event: u64,
+    /// The execution whose history the position refers to; empty for the current one.
+    #[prost(string, tag = "2")]
+    pub execution: String,
+}
+
+/// What a rewound parent asks of a child that has ended without success.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum ChildRewind {
+    /// A failed child is rewound, and a terminated one is created again.
+    Retry = 0,
+    /// The child reports its outcome. It is rewound only if non-determinism failed it.
+    Await = 1,
+    /// Like `Await`, but a terminated child continues, because its parent's termination is undone.
+    Resume = 2,
+}
+
+/// A rewound parent again awaits a child that had failed or been abandoned. A missing one is created again.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RewindChild {
     /// The child as it would be created, with the parent's new execution.
@@ -47,4 +78,7 @@ pub struct RewindChild {
     /// A reason, for display only.
     #[prost(string, optional, tag = "2")]
     pub reason: Option<String>,
+    /// From edition 6.
+    #[prost(enumeration = "ChildRewind", tag = "3")]
+    pub mode: i32,
 }

@@ -2,10 +2,12 @@
 
 use engine::event::*;
 use engine::id::EntityId;
-use engine::partition::command::{self};
+use engine::partition::command::{self, Command, StopEntity};
+use engine::partition::entities::signals::{self, SignalsPage, SignalsScan};
 use engine::partition::view::{EntityView, LockedEntity};
 use engine::time::Timestamp;
 
+use crate::support::Machine;
 use crate::words::{self, Words, details, text};
 
 pub(crate) fn message(words: &Words, now: Timestamp) -> EntityMessage {
@@ -161,4 +163,21 @@ pub(crate) fn event(id: i32, kind: &EventKind) -> String {
         }
         other => panic!("an event that is never stored: {other:?}"),
     }
+}
+
+fn scan(machine: &mut Machine, entity: &str) -> SignalsPage {
+    machine.ask(|rows| {
+        signals::scheduled(rows, &SignalsScan { entity: entity.to_owned(), ..Default::default() })
+    })
+}
+
+pub(crate) fn scheduled(machine: &mut Machine, entity: &str) -> String {
+    let page = scan(machine, entity);
+    let signals: Vec<_> = page.signals.iter().map(|it| (&it.operation, it.due.seconds)).collect();
+    format!("scheduled {signals:?}, stopped {}\n", page.is_stopped)
+}
+
+pub(crate) fn stop(machine: &mut Machine, entity: String) -> Command {
+    let cancel = scan(machine, &entity).signals.into_iter().map(|it| it.key).collect();
+    Command::StopEntity(StopEntity { entity, request: None, cancel })
 }

@@ -79,6 +79,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::SignalEntity(_) => "signal_entity",
         Command::DeleteEntity(_) => "delete_entity",
         Command::ReleaseLock(_) => "release_lock",
+        Command::StopEntity(_) => "stop_entity",
         Command::ResumeEntity(_) => "resume_entity",
         Command::CompleteEntityBatch(_) => "complete_entity_batch",
         Command::MarkEntityStuck(_) => "mark_entity_stuck",
@@ -110,7 +111,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// Files are never edited, so each later addition has its own.
-const ENTRIES: [&str; 12] = [
+const ENTRIES: [&str; 13] = [
     "entries.txt",
     "entries-again.txt",
     "entries-feed.txt",
@@ -123,8 +124,9 @@ const ENTRIES: [&str; 12] = [
     "entries-collections.txt",
     "entries-joined-turns.txt",
     "entries-maintenance.txt",
+    "entries-stopped.txt",
 ];
-const ROWS: [&str; 11] = [
+const ROWS: [&str; 12] = [
     "rows.txt",
     "rows-listed.txt",
     "rows-feed.txt",
@@ -136,6 +138,7 @@ const ROWS: [&str; 11] = [
     "rows-purges.txt",
     "rows-collections.txt",
     "rows-maintenance.txt",
+    "rows-stopped.txt",
 ];
 
 #[test]

@@ -27,6 +27,7 @@ mod random;
 mod random_entities;
 mod recovery;
 mod recovery_jobs;
+mod rewinds;
 mod scenarios;
 mod schedules;
 mod script;

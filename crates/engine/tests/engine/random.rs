@@ -144,9 +144,12 @@ impl World {
             11 => Command::Purge(Purge { instance, request, recursive: flag, ..Purge::default() }),
             12 => {
                 let execution = format!("{:032x}", self.dice.next());
-                Command::Restart(Restart { instance, request, execution })
+                Command::Restart(Restart { instance, request, execution, recursive: flag })
             }
-            _ => Command::Rewind(Rewind { instance, request, all_failures: text.is_some(), reason: text }),
+            _ => {
+                let to = flag.then(|| ResetPoint { event: self.dice.next() % 8, execution: String::new() });
+                Command::Rewind(Rewind { instance, request, all_failures: text.is_some(), reason: text, to })
+            }
         }
     }
 

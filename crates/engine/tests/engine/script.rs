@@ -21,7 +21,7 @@ use prost::Message as _;
 use crate::entity_words;
 use crate::support::{LEASE, LINEAGE, Machine, Memory, raise_epoch};
 use crate::words::{self, Words};
-use crate::{collections, feed, imports, maintenance_words, payloads, schedules};
+use crate::{collections, feed, imports, maintenance_words, payloads, rewinds, schedules};
 
 pub(crate) struct Script {
     machine: Machine,
@@ -68,6 +68,13 @@ impl Script {
             "entities" => self.entities(&words),
             "locks" => self.locks(),
             "history" => self.history(words.id()),
+            "preview" => rewinds::preview(&mut self.machine, &words),
+            "signals" => entity_words::scheduled(&mut self.machine, words.id()),
+            // Sets a scene without recording its output.
+            "quietly" => {
+                line["quietly ".len()..].split(" / ").for_each(|line| drop(self.run(line)));
+                String::new()
+            }
             "counts" => self.counts(),
             "outstanding" => self.outstanding(),
             // In milliseconds.
@@ -207,14 +214,15 @@ impl Script {
                 let section = entity_words::section(words);
                 Command::ReleaseLock(ReleaseLock { entity: instance, request, section })
             }
+            "stop" => entity_words::stop(&mut self.machine, instance),
             "done" => self.batch_answer(words, line),
             "stuck-entity" => self.stuck_entity(words),
             "purge" => purge(instance, request, words),
             "restart" => {
                 let execution = words.get("execution").unwrap_or_else(|| "f".repeat(32));
-                Command::Restart(Restart { instance, request, execution })
+                Command::Restart(Restart { instance, request, execution, recursive: words.has("recursive") })
             }
-            "rewind" => rewind(instance, request, words),
+            "rewind" => Command::Rewind(rewinds::command(words, request)),
             "answer" => self.answer(words, line),
             "activity" => self.activity(words),
             "stuck" => self.stuck(words),
@@ -563,10 +571,6 @@ fn hold(words: &Words) -> Command {
         holder: words.get("by").unwrap_or_default(),
         seconds: u32::try_from(words.number("for", 0)).unwrap(),
     })
-}
-
-fn rewind(instance: String, request: Option<RequestId>, words: &Words) -> Command {
-    Command::Rewind(Rewind { instance, request, reason: words.get("reason"), all_failures: words.has("all") })
 }
 
 fn purge(instance: String, request: Option<RequestId>, words: &Words) -> Command {

@@ -3,7 +3,7 @@
 use serde_json::value::RawValue;
 
 use super::Input::{Argument, Flag, Hub, Json, Lines, Target, Text};
-use super::{Action, Field, Input};
+use super::{Action, Field, Input, rewind};
 use crate::client::{Call, Result, invalid};
 use crate::params::Params;
 
@@ -89,7 +89,7 @@ pub(super) const ACTIONS: &[Action] = &[
         done: "Termination requested",
     },
     Action {
-        verb: "instance rewind",
+        verb: rewind::VERB,
         label: "Rewind",
         effect: "Runs the failed steps again and keeps the completed ones. Fix the cause first.",
         is_destructive: false,
@@ -97,9 +97,9 @@ pub(super) const ACTIONS: &[Action] = &[
             HUB,
             INSTANCE,
             REASON,
-            field("all-failures", "Also retry steps that failed while other branches continued", Flag),
+            field("all-failures", "Also retry failed steps that the code may have handled", Flag),
         ],
-        call: rewind,
+        call: |hub, form| Ok(rewind::request(hub, form, None)?.into()),
         result: "instance",
         done: "Instance rewound",
     },
@@ -141,9 +141,19 @@ pub(super) const ACTIONS: &[Action] = &[
         done: "Signal sent",
     },
     Action {
+        verb: "entity stop",
+        label: "Stop",
+        effect: "Cancels all scheduled signals, and discards those that the entity sends to itself until it is resumed.",
+        is_destructive: true,
+        fields: &[HUB, ENTITY],
+        call: |hub, form| Ok(api::stop_entity(hub, form.get("id")).into()),
+        result: "entity",
+        done: "Entity stopped",
+    },
+    Action {
         verb: "entity resume",
         label: "Resume",
-        effect: "Offers a stuck entity to workers again. Fix the cause first.",
+        effect: "Offers a stuck entity to workers again, and lets a stopped one signal itself. Fix the cause first.",
         is_destructive: false,
         fields: &[HUB, ENTITY],
         call: |hub, form| Ok(api::resume_entity(hub, form.get("id")).into()),
@@ -484,10 +494,23 @@ fn terminate(hub: &str, form: &Params) -> Result<Call> {
     Ok(api::terminate_instance(hub, form.get("id"), &body).into())
 }
 
-fn rewind(hub: &str, form: &Params) -> Result<Call> {
-    let query = api::RewindQuery { all_failures: form.has("all-failures") };
-    Ok(api::rewind_instance(hub, form.get("id"), &query, &reason(form)).into())
-}
+/// The form of `instance rewind` when a link names the event.
+pub(super) const RESET: &Action = &Action {
+    verb: rewind::VERB,
+    label: "Reset to this step",
+    effect: "Discards this event and the later history. Those steps run again, and what they did is not undone.",
+    is_destructive: true,
+    fields: &[
+        HUB,
+        INSTANCE,
+        field("to", "Event", Input::Fixed),
+        field("execution", "", Input::Hidden),
+        REASON,
+    ],
+    call: |hub, form| Ok(rewind::request(hub, form, None)?.into()),
+    result: "instance",
+    done: "",
+};
 
 fn signal(hub: &str, form: &Params) -> Result<Call> {
     let (query, data) = (api::SignalQuery::default(), json(form, "data")?);

@@ -1,6 +1,7 @@
 //! Actions that are one API call: a form with its effect and command line, then a redirect to the result.
 
 mod catalog;
+mod rewind;
 
 use api::ProblemBody;
 use maud::{Markup, html};
@@ -45,6 +46,10 @@ enum Input {
     /// An option, with its placeholder.
     Text(&'static str),
     Json,
+    /// An option that comes from the link.
+    Fixed,
+    /// A value from the link that the CLI finds by itself.
+    Hidden,
     /// A repeatable option, one value per line.
     Lines,
     Flag,
@@ -60,6 +65,19 @@ struct Outcome {
 fn find(verb: &str) -> Result<&'static Action> {
     let action = catalog::ACTIONS.iter().find(|action| action.verb == verb);
     action.ok_or_else(|| not_found("the explorer has no such action".to_owned()))
+}
+
+fn requested(ctx: &Context<'_>) -> Result<&'static Action> {
+    let verb = ctx.params.get("verb");
+    if verb == rewind::VERB && ctx.params.has("to") { Ok(catalog::RESET) } else { find(verb) }
+}
+
+/// A link to the preview of a reset.
+pub(crate) fn reset_link(ctx: &Context<'_>, instance: &api::Instance, event: u64) -> Markup {
+    let to = event.to_string();
+    let params: [(&str, &str); 4] =
+        [("verb", rewind::VERB), ("id", &instance.id), ("to", &to), ("execution", &instance.execution)];
+    html! { a href=(ctx.url("action", &params)) aria-label={ "Reset to event " (event) } { "Reset" } }
 }
 
 /// A link to the form of an action on the object `id`.
@@ -86,15 +104,17 @@ pub(crate) fn confirmation(ctx: &Context<'_>) -> Markup {
     }
 }
 
-pub(crate) fn page(ctx: &Context<'_>) -> Result<Page> {
-    form(ctx, None)
+pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
+    let is_rewind = ctx.params.get("verb") == rewind::VERB;
+    let preview = if is_rewind { rewind::preview(ctx).await? } else { Markup::default() };
+    form(ctx, None, &preview)
 }
 
 pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
-    let action = find(ctx.params.get("verb"))?;
+    let action = requested(ctx)?;
     let outcome = match execute(ctx, action).await {
         Ok(outcome) => outcome,
-        Err(problem) => return form(ctx, Some(&problem)).map(Reply::Page),
+        Err(problem) => return form(ctx, Some(&problem), &Markup::default()).map(Reply::Page),
     };
     let id = outcome.id.as_deref().unwrap_or(ctx.params.get("id"));
     let done = if outcome.changed == Some(false) { "unchanged" } else { action.verb };
@@ -111,14 +131,15 @@ async fn execute(ctx: &Context<'_>, action: &Action) -> Result<Outcome> {
 
 /// The command line that does the same as the form.
 pub(crate) fn command(ctx: &Context<'_>) -> Result<String> {
-    let action = find(ctx.params.get("verb"))?;
+    let action = requested(ctx)?;
     let line = action.fields.iter().fold(CommandLine::new(action.verb), |line, field| {
         let value = ctx.params.get(field.name);
         match field.input {
             Input::Target | Input::Argument => {
                 line.argument(view::format::or(value, &field.name.to_uppercase()))
             }
-            Input::Hub | Input::Text(_) | Input::Json => line.option(field.name, value),
+            Input::Hidden => line,
+            Input::Fixed | Input::Hub | Input::Text(_) | Input::Json => line.option(field.name, value),
             Input::Lines => value.lines().fold(line, |line, value| line.option(field.name, value)),
             Input::Flag => line.flag(field.name, !value.is_empty()),
         }
@@ -126,8 +147,8 @@ pub(crate) fn command(ctx: &Context<'_>) -> Result<String> {
     Ok(line.to_string())
 }
 
-fn form(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Result<Page> {
-    let action = find(ctx.params.get("verb"))?;
+fn form(ctx: &Context<'_>, refusal: Option<&ProblemBody>, preview: &Markup) -> Result<Page> {
+    let action = requested(ctx)?;
     // After an unknown outcome, a retry must have the same idempotency key.
     let key = refusal.filter(|it| it.status >= 500).and_then(|_| ctx.params.optional("key"));
     let line = command(ctx)?;
@@ -135,6 +156,7 @@ fn form(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Result<Page> {
         @if let Some(refusal) = refusal { (view::problem(refusal)) }
         form.card.stack.narrow method="post" action="./action" data-command {
             p { (view::prose(action.effect)) }
+            (preview)
             input type="hidden" name="verb" value=(action.verb);
             input type="hidden" name="hub" value=(ctx.hub);
             input type="hidden" name="key" value=(key.unwrap_or_else(|| ctx.api.host.fresh_id()));
@@ -151,7 +173,10 @@ fn form(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Result<Page> {
 
 fn input(&Field { name, label, input }: &Field, value: &str) -> Markup {
     match input {
-        Input::Hub | Input::Target => html! { label { (label) input name=(name) value=(value) readonly; } },
+        Input::Hidden => html! { input type="hidden" name=(name) value=(value); },
+        Input::Fixed | Input::Hub | Input::Target => {
+            html! { label { (label) input name=(name) value=(value) readonly; } }
+        }
         Input::Argument => html! { label { (label) input name=(name) value=(value) required autofocus; } },
         Input::Text(hint) => html! { label { (label) input name=(name) value=(value) placeholder=(hint); } },
         Input::Json | Input::Lines => html! {

@@ -24,8 +24,12 @@ fn scope(action: BulkAction) -> &'static str {
             "Resumes the matching instances that are suspended or stuck, and retries held ones."
         }
         BulkAction::Terminate => "Ends the unfinished matches and all of their sub-orchestrations.",
-        BulkAction::Rewind => "Runs the failed steps of the failed matches again.",
-        BulkAction::Restart => "Deletes the histories of the finished matches and runs every step again.",
+        BulkAction::Rewind => {
+            "Runs the failed steps of the failed root matches again, with those of their sub-orchestrations."
+        }
+        BulkAction::Restart => {
+            "Deletes the histories of the finished root matches, ends their sub-orchestrations and runs every step again."
+        }
         BulkAction::Purge => "Deletes the finished matches. Only a backup can bring them back.",
     }
 }

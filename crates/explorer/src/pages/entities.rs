@@ -68,9 +68,19 @@ pub(crate) async fn list(ctx: &Context<'_>) -> Result<Page> {
 pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
     let id = ctx.params.required("id")?;
     let entity = ctx.read(api::show_entity(&ctx.hub, id)).await?;
+    let query = api::SignalsQuery { cursor: ctx.params.optional("cursor") };
+    // A stale read means that the leader, which lists the signals, is unreachable.
+    let signals = match entity.as_of {
+        None => ctx.api.call(api::list_entity_signals(&ctx.hub, id, &query)).await.ok(),
+        Some(_) => None,
+    };
+    let is_stopped = signals.as_ref().is_some_and(|it| it.stopped);
     let body = html! {
         (view::staleness(entity.as_of.as_ref()))
         @if let Some(why) = &entity.stuck { (view::notice(Tone::Bad, "No worker can run this entity", why)) }
+        @if is_stopped {
+            (view::notice(Tone::Warning, "Stopped", "Its signals to itself are discarded until it is resumed."))
+        }
         section.card { dl.facts {
             (fact("Name", &entity.name))
             (fact("Key", &entity.key))
@@ -82,12 +92,25 @@ pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
             "State",
             &value::json(entity.state.as_deref(), &ctx.url("download", &[("id", id), ("part", "state")])),
         ))
+        (view::card("Scheduled signals", &signals.as_ref().map_or_else(view::unknown, |it| scheduled(ctx, it))))
     };
     let buttons = html! {
         (actions::button(ctx, "entity signal", id))
-        @if entity.stuck.is_some() { (actions::button(ctx, "entity resume", id)) }
+        (actions::button(ctx, "entity stop", id))
+        @if entity.stuck.is_some() || is_stopped { (actions::button(ctx, "entity resume", id)) }
     };
     Ok(Page { buttons, ..Page::live(id, body) })
+}
+
+fn scheduled(ctx: &Context<'_>, list: &api::ScheduledSignals) -> Markup {
+    let rows = html! {
+        @for it in &list.signals { tr { td { (it.operation) } td { (relative(&it.due_at, ctx.now)) } } }
+    };
+    html! {
+        @if list.signals.is_empty() && list.next.is_none() { p.muted { "None" } }
+        @else { (view::table(&["Operation", "Due"], &rows)) }
+        (view::pager(ctx, "entity", list.next.as_deref()))
+    }
 }
 
 fn lock(ctx: &Context<'_>, entity: &Entity) -> Markup {

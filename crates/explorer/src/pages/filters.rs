@@ -40,6 +40,7 @@ pub(super) fn query(params: &Params) -> InstanceQuery {
         name: params.optional("name"),
         version: params.optional("version"),
         tag: params.all("tag"),
+        roots: params.has("roots").then_some(true),
         custom_status: params.optional("custom_status"),
         created_from: time(params, "created_from"),
         created_before: time(params, "created_before"),
@@ -52,7 +53,9 @@ pub(super) fn query(params: &Params) -> InstanceQuery {
 
 /// Whether any filter other than the status is set.
 pub(super) fn is_narrowed(params: &Params) -> bool {
-    params.has("prefix") || TEXTS.iter().chain(&TIMES).any(|(name, _)| params.has(name))
+    params.has("roots")
+        || params.has("prefix")
+        || TEXTS.iter().chain(&TIMES).any(|(name, _)| params.has(name))
 }
 
 pub(super) fn command(verb: &str, params: &Params) -> CommandLine {
@@ -65,7 +68,7 @@ pub(super) fn command(verb: &str, params: &Params) -> CommandLine {
     for (name, _) in TIMES {
         line = line.option(&name.replace('_', "-"), &time(params, name).unwrap_or_default());
     }
-    line
+    line.flag("roots", params.has("roots"))
 }
 
 pub(super) fn form(ctx: &Context<'_>) -> Markup {
@@ -78,6 +81,7 @@ pub(super) fn form(ctx: &Context<'_>) -> Markup {
                 @for tag in params.all("tag").iter().skip(1) {
                     label { "And tag" input name="tag" value=(tag); }
                 }
+                label.check { input type="checkbox" name="roots" checked[params.has("roots")]; "Roots only" }
                 button.button.accent { "Search" }
                 @if is_narrowed(params) { a.button href=(ctx.url("instances", &[])) { "Clear" } }
             }

@@ -6,6 +6,7 @@ use api::{Instance, LeaseReceipt};
 use maud::{Markup, html};
 
 use self::steps::{Kind, Outcome, Step, Steps};
+use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
 use crate::pages::history::HistoryReader;
@@ -198,6 +199,7 @@ impl Chart<'_> {
                     @if let Some((tone, label)) = step.attempts.last().map(|it| self.result(step.kind, &it.outcome)) {
                         (view::badge(tone, label))
                     }
+                    " " (actions::reset_link(self.ctx, self.instance, step.event))
                 }
             }
         }

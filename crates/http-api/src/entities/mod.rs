@@ -2,6 +2,7 @@
 
 mod node;
 pub(super) mod routes;
+pub(super) mod signals;
 #[cfg(test)]
 mod tests;
 

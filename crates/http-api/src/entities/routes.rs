@@ -41,8 +41,8 @@ use crate::{App, cursor};
 /// `{hub}` and the entity `{id}` of a path.
 #[derive(Debug)]
 pub(crate) struct EntityPath {
-    hub: String,
-    id: EntityId,
+    pub(super) hub: String,
+    pub(super) id: EntityId,
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for EntityPath {
@@ -170,7 +170,7 @@ pub(crate) fn signal_command(
     Command::SignalEntity(SignalEntity { entity: id.as_str().to_owned(), request, event })
 }
 
-/// Resumes a stuck entity.
+/// Resumes a stuck or stopped entity.
 #[route(
     post, path = "/api/v1/hubs/{hub}/entities/{id}/resume",
     tag = "entities", operation_id = "resumeEntity",

@@ -58,6 +58,17 @@ async fn raise(State(app): State<App>, call: Call, content: Content) -> Result<S
             return Err(unreadable);
         }
     };
+    // A failed instance would keep the event, but Durable Functions refuses it.
+    if app
+        .hub(&call.hub())
+        .await?
+        .instance(&id, false)
+        .await
+        .map_err(Problem::from)?
+        .is_some_and(|it| it.status.is_terminal())
+    {
+        require_unfinished(&app, &call, &id).await?;
+    }
     let command = Command::RaiseEvent(RaiseEvent {
         instance: id.as_str().to_owned(),
         request: None,
@@ -148,7 +159,7 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
         (target, Command::StartOrchestration(StartOrchestration { instance, execution, ..like }))
     } else {
         let instance = id.as_str().to_owned();
-        (id, Command::Restart(Restart { instance, request: None, execution }))
+        (id, Command::Restart(Restart { instance, request: None, execution, recursive: false }))
     };
     match app.api.ask(call.hub(), target.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &target).into()),

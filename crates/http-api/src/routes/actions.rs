@@ -5,12 +5,12 @@
 
 #[cfg(test)]
 use api::WriteQueued;
-use api::{Done, PurgeQuery, Purged, Reason, RewindQuery, SCHEMA, Termination};
+use api::{Done, PurgeQuery, Purged, Reason, SCHEMA, Termination};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::id::InstanceId;
 use engine::limits::{REWIND_BYTES_MAX, SCHEDULES_MAX};
-use engine::partition::command::{Command, Purge, RaiseEvent, Restart, Resume, Rewind, Suspend, Terminate};
+use engine::partition::command::{Command, Purge, RaiseEvent, Restart, Resume, Suspend, Terminate};
 use engine::partition::effect::{Refusal, Reply};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
@@ -40,7 +40,6 @@ pub(super) fn routes() -> Vec<Route> {
         suspend => Need::Hub(Action::Write),
         resume => Need::Hub(Action::Write),
         restart => Need::Hub(Action::Write),
-        rewind => Need::Hub(Action::Write),
         terminate => Need::Hub(Action::Write),
         purge => Need::Hub(Action::Purge),
     }
@@ -48,7 +47,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// Raises an external event.
 ///
-/// It is buffered until the orchestration awaits it.
+/// It is buffered until the orchestration awaits it. A failed instance keeps it for a rewind.
 #[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/events/{name}",
     tag = "instances", operation_id = "raiseEvent",
@@ -132,32 +131,7 @@ async fn restart(
         instance: path.id.as_str().to_owned(),
         request: repeat.request,
         execution: app.api.fresh_id(),
-    });
-    done(&app, path, command).await
-}
-
-/// Retries the failed steps of a failed instance.
-///
-/// Completed steps do not run again.
-#[route(
-    post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind",
-    tag = "instances", operation_id = "rewindInstance",
-    params(("hub" = String, Path), ("id" = String, Path), RewindQuery, Idempotency),
-    request_body = Option<Reason>,
-    responses((status = 200, body = Done))
-)]
-async fn rewind(
-    State(app): State<App>,
-    path: InstancePath,
-    Params(RewindQuery { all_failures }): Params<RewindQuery>,
-    repeat: IdempotencyKey,
-    OptionalJson(body): OptionalJson<Option<Reason>>,
-) -> Result<JsonBody<Done>, Problem> {
-    let command = Command::Rewind(Rewind {
-        instance: path.id.as_str().to_owned(),
-        request: repeat.request,
-        reason: parse_reason(body)?,
-        all_failures,
+        recursive: false,
     });
     done(&app, path, command).await
 }
@@ -283,6 +257,10 @@ pub(crate) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {
             let why = format!("instance {id:?} held locks on entities in its last turn, or waited for one");
             Problem::new(&codes::REWIND_IMPOSSIBLE, why)
         }
+        Refusal::InvalidResetPoint => Problem::new(
+            &codes::RESET_POINT_INVALID,
+            format!("instance {id:?} has changed since the reset was planned"),
+        ),
         Refusal::PayloadMissing => Problem::new(
             &codes::TEXT_RESERVED,
             "a name or reason contains U+10FFFF and 72 digits, a form reserved for payload references",

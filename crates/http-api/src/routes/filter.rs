@@ -64,6 +64,7 @@ fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem
         created_from: time("created_from", &query.created_from)?,
         created_before: time("created_before", &query.created_before)?,
         values: query.values,
+        roots: query.roots == Some(true),
         attributes: Attributes {
             id_contains: query.id_contains.clone().unwrap_or_default(),
             name: query.name.as_deref().map(|name| parse_name("name", name)).transpose()?,

@@ -8,6 +8,7 @@ pub(super) mod hubs;
 pub(super) mod instances;
 mod limits;
 pub(super) mod node;
+mod rewind;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         cluster::routes::routes(),
         super::collections::routes(),
         entities::routes::routes(),
+        entities::signals::routes(),
         faults::routes(),
         feed::routes::routes(),
         leases::routes::routes(),
@@ -45,6 +47,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         instances::routes(),
         limits::routes(),
         node::routes(),
+        rewind::routes(),
         schedules::routes::routes(),
         search::routes(),
         super::services::routes(),

@@ -232,10 +232,14 @@ impl Operation {
                 request,
                 reason,
                 all_failures: self.all_failures == Some(true),
+                to: None,
             }),
-            BulkAction::Restart => {
-                Command::Restart(Restart { instance, request, execution: app.api.fresh_id() })
-            }
+            BulkAction::Restart => Command::Restart(Restart {
+                instance,
+                request,
+                execution: app.api.fresh_id(),
+                recursive: true,
+            }),
             BulkAction::Purge => {
                 // Spares an instance that has reused the ID or changed its status since the search.
                 let only = Some(PurgeFilter {
@@ -252,12 +256,20 @@ impl Operation {
     /// Continues past refusals, and stops if a partition is unavailable.
     async fn apply(&self, app: &App, hub: &Hub, matches: Vec<InstanceView>) -> Result<BulkResult, Problem> {
         let replies = bulk::each(matches, |view: InstanceView| async move {
-            let reply = hub.ask(&view.instance, self.command(app, &view)).await?;
-            Ok::<_, Problem>((view.instance, reply))
+            let command = self.command(app, &view);
+            let only_replays = match &command {
+                Command::Rewind(it) => super::rewind::preview(app, hub, &view.instance, it)
+                    .await?
+                    .is_some_and(|it| it.only_replays),
+                _ => false,
+            };
+            let reply = hub.ask(&view.instance, command).await?;
+            Ok::<_, Problem>((view.instance, reply, only_replays))
         });
         let mut result = BulkResult::default();
-        for (id, reply) in hub.bulk().run(replies).await?.map_err(Problem::after_change)? {
+        for (id, reply, only_replays) in hub.bulk().run(replies).await?.map_err(Problem::after_change)? {
             result.matched += 1;
+            result.only_replayed += u64::from(only_replays && reply == Reply::Done);
             match reply {
                 // The instance has changed since the search, for example through the action on its parent.
                 Reply::Unchanged

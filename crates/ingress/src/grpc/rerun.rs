@@ -24,6 +24,7 @@ pub(super) async fn restart(
             instance: instance.as_str().to_owned(),
             request: call.request_id(&instance)?,
             execution: call.fresh_id(),
+            recursive: false,
         });
         (instance, command)
     };
@@ -61,7 +62,7 @@ pub(super) async fn rewind(
         instance: instance.as_str().to_owned(),
         request: call.request_id(&instance)?,
         reason: check::short_reason(request.reason)?,
-        all_failures: false,
+        ..Rewind::default()
     });
     match call.ask(&instance, command).await? {
         Reply::Done | Reply::Unchanged => Ok(proto::RewindInstanceResponse {}),

@@ -159,6 +159,9 @@ pub(super) fn refusal(refusal: Refusal, instance: &str) -> Status {
             "rewind",
         ),
         Refusal::PayloadMissing => invalid(&codes::TEXT_RESERVED, text_reserved()),
+        Refusal::InvalidResetPoint => {
+            not_allowed(&codes::RESET_POINT_INVALID, instance, "has no such reset point", "rewind")
+        }
         Refusal::HistoryTooLarge => {
             let why = format!("has a history of more than {REWIND_BYTES_MAX} bytes, or too many children");
             not_allowed(&codes::REWIND_IMPOSSIBLE, instance, &why, "rewind")

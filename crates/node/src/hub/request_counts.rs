@@ -40,6 +40,7 @@ impl Counted {
             | Command::DeleteEntity(_)
             | Command::ReleaseLock(_)
             | Command::ResumeEntity(_)
+            | Command::StopEntity(_)
             | Command::StorePayload(_)
             | Command::MarkEntityStuck(_)
             | Command::Maintain(_)

@@ -1,7 +1,7 @@
 //! Searches one partition of a hub, whatever cluster version its leader supports.
 
 use engine::id::{InstanceId, PartitionId};
-use engine::partition::search::{Matches, SEARCH_SINCE, Search};
+use engine::partition::search::{Matches, ROOTS_SINCE, SEARCH_SINCE, Search};
 use engine::partition::view::{InstanceView, InstancesPage};
 use partition::messages::Unavailable;
 use partition::query;
@@ -23,7 +23,8 @@ impl Hub {
         after: Option<InstanceId>,
         limit: Option<usize>,
     ) -> Result<Matches, Unavailable> {
-        if self.gateway.agreed().edition() < SEARCH_SINCE {
+        let needed = if search.roots { ROOTS_SINCE } else { SEARCH_SINCE };
+        if self.gateway.agreed().edition() < needed {
             let mut page = self.filter_locally(partition, search, after).await?;
             if let Some(limit) = limit.filter(|limit| *limit < page.instances.len()) {
                 page.instances.truncate(limit);

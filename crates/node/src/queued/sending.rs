@@ -161,6 +161,7 @@ fn why(refusal: Refusal) -> &'static str {
         | Refusal::NotFailed
         | Refusal::UsedEntities
         | Refusal::HistoryTooLarge
+        | Refusal::InvalidResetPoint
         | Refusal::TooManySchedules => "its partition rejected it",
     }
 }

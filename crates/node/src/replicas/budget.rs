@@ -138,6 +138,7 @@ pub(crate) fn brings_work(command: &Command) -> bool {
         | Command::DeleteEntity(_)
         | Command::ReleaseLock(_)
         | Command::ResumeEntity(_)
+        | Command::StopEntity(_)
         | Command::StorePayload(_)
         | Command::HoldSingleton(_)
         | Command::CompleteOrchestrationTurn(_)

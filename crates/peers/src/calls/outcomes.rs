@@ -26,6 +26,7 @@ numbered!(Refusal:
     KeyReused = 14,
     Conflict = 15,
     Fenced = 16,
+    InvalidResetPoint = 17,
 );
 
 #[derive(Clone, PartialEq, Message)]

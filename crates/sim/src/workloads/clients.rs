@@ -9,8 +9,8 @@ use engine::event::{EntityOperationSignaled, EventKind, HistoryEvent};
 use engine::id::{EntityId, InstanceId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::{
-    Command, Moment, Purge, RaiseEvent, RequestId, Restart, Resume, Rewind, SignalEntity, StartOrchestration,
-    Suspend, Terminate,
+    Command, Moment, Purge, RaiseEvent, RequestId, ResetPoint, Restart, Resume, Rewind, SignalEntity,
+    StartOrchestration, Suspend, Terminate,
 };
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::view::{EntityView, InstanceView};
@@ -209,7 +209,12 @@ impl Client {
             }
             // No request id, so that a late retry does not get the first attempt's reply.
             ClientOp::Rewind => Command::Rewind(Rewind { instance, ..Rewind::default() }),
+            ClientOp::Reset(event) => {
+                let to = Some(ResetPoint { event: *event, execution: String::new() });
+                Command::Rewind(Rewind { instance, request, to, ..Rewind::default() })
+            }
             ClientOp::Restart => Command::Restart(Restart {
+                recursive: false,
                 execution: execution(&format!("{instance} anew")),
                 instance,
                 request,
@@ -278,7 +283,7 @@ impl World {
             ClientOp::Terminate => self.checkers.outcomes.on_termination(&instance),
             ClientOp::Purge => self.checkers.outcomes.on_purge(&instance),
             ClientOp::Start if client_is_frail => self.checkers.outcomes.on_frail(&instance),
-            ClientOp::Restart => self.checkers.outcomes.on_restart(&instance),
+            ClientOp::Restart | ClientOp::Reset(_) => self.checkers.outcomes.on_restart(&instance),
             ClientOp::Rewind => drop(self.clients.fixed.insert(instance.clone())),
             ClientOp::Signal(_)
             | ClientOp::Start
@@ -416,6 +421,7 @@ impl World {
                 }
             }
             (ClientOp::Restart, Reply::Started { .. }) => self.marks.reach("instance restarted"),
+            (ClientOp::Reset(_), Reply::Done) => self.marks.reach("instance reset"),
             (ClientOp::Purge, Reply::Purged { .. }) => {
                 self.marks.reach("instance purged");
                 return Ok(Some(true));

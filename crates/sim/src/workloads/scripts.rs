@@ -44,6 +44,8 @@ pub enum ClientOp {
     AwaitEnd,
     /// Restart the instance.
     Restart,
+    /// Reset the instance to the event with this number.
+    Reset(u64),
     /// Signal an entity, with this number.
     Signal(u64),
     /// Wait until another orchestration is known to have started.
@@ -102,7 +104,26 @@ pub fn draw(seed: u64, setup: &Setup) -> Vec<Script> {
     // After a restore, only a request id identifies a start that is repeated.
     let scripts = scripts
         .map(|it| Script { known_by_execution: it.known_by_execution && setup.backup.is_none(), ..it });
+    let resets = SimEntropy::new(seed ^ RESETS_SEED);
+    let has_resets = setup.seed % 5 == 3 && setup.backup.is_none();
+    let scripts = scripts.map(|it| if has_resets { with_resets(&resets, it) } else { it });
     scripts.chain(ledgers(seed)).collect()
+}
+
+/// Gives resets their own random stream.
+const RESETS_SEED: u64 = 0x0072_6573_6574;
+
+/// Resets the orchestration while it runs and after it has ended, which must not change its output.
+fn with_resets(random: &SimEntropy, mut script: Script) -> Script {
+    // Ledger operations and events for other instances would take effect twice.
+    let has_effects = script.program.split(' ').any(|word| word.starts_with(['g', 'k', 'u', 'l', 'y', 'n']));
+    let may_not_complete =
+        script.client_ops.iter().any(|(_, it)| matches!(it, ClientOp::Terminate | ClientOp::Rewind));
+    if !has_effects && !may_not_complete {
+        let reset = || (100 + random.below(30 * MS), ClientOp::Reset(1 + random.below(10)));
+        script.client_ops.extend([reset(), reset(), (MS, ClientOp::AwaitEnd), reset(), reset()]);
+    }
+    script
 }
 
 /// One client per ledger, which signals it and polls until all operations have arrived.

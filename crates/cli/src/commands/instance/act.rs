@@ -1,4 +1,4 @@
-//! Commands that change instances: `raise`, `suspend`, `resume`, `restart`, `rewind`, `terminate`, `purge`.
+//! Commands that change instances: `raise`, `suspend`, `resume`, `restart`, `terminate`, `purge`.
 //!
 //! All but `raise` take several ids, or `-` to read the output of `instance list -o ids`. The first failure
 //! stops the batch. With a filter instead of ids, `bulk` does the work.
@@ -42,21 +42,10 @@ pub(crate) struct Suspension {
 #[derive(Debug, Args)]
 pub(crate) struct Targets {
     #[command(flatten)]
-    selection: Selection,
+    pub(super) selection: Selection,
     /// Reason to record in the history
     #[arg(long)]
-    reason: Option<String>,
-}
-
-/// Arguments of `outlast instance rewind`.
-#[derive(Debug, Args)]
-pub(crate) struct Rewind {
-    #[command(flatten)]
-    targets: Targets,
-    /// Also retry steps that failed while other branches continued. If the orchestration caught one of those
-    /// failures, it can then only be restarted
-    #[arg(long)]
-    all_failures: bool,
+    pub(super) reason: Option<String>,
 }
 
 /// Arguments of `outlast instance restart`.
@@ -147,24 +136,6 @@ impl Suspension {
 async fn why_stuck(client: &Client, hub: &str, id: &str) -> Option<String> {
     let waiting = client.send(api::show_instance(hub, id)).await.ok()?.value.waiting_for?;
     (waiting.kind == api::WaitingKind::Stuck).then(|| cell::plain(&waiting.detail))
-}
-
-impl Rewind {
-    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        if self.targets.selection.is_filter() {
-            let request = BulkRequest {
-                action: BulkAction::Rewind,
-                reason: self.targets.reason,
-                all_failures: Some(self.all_failures),
-                ..Default::default()
-            };
-            return self.targets.selection.apply(request, global).await;
-        }
-        let query = api::RewindQuery { all_failures: self.all_failures };
-        let reason = api::Reason { reason: self.targets.reason };
-        let rewind = async |id: &str| api::rewind_instance(&global.hub, id, &query, &reason).or_queue(false);
-        batch::each(&batch::ids(self.targets.selection.ids)?, rewind, "instances", CHANGED, global).await
-    }
 }
 
 impl Restart {

@@ -24,13 +24,13 @@ const FIELDS: &[Column<BulkResult>] = &[
 #[derive(Debug, Args)]
 pub(super) struct Selection {
     /// Instance ids, or - to read them from standard input. Omit them to select by filter
-    #[arg(required_unless_present = "filter", conflicts_with_all = ["filter", "dry_run"])]
+    #[arg(required_unless_present = "filter", conflicts_with = "filter")]
     pub(super) ids: Vec<String>,
     #[command(flatten)]
     filter: Filter,
     /// With a filter, only count the instances that would change
-    #[arg(long)]
-    dry_run: bool,
+    #[arg(long, conflicts_with = "ids")]
+    pub(super) dry_run: bool,
     #[command(flatten)]
     pub(super) consent: Consent,
 }
@@ -44,12 +44,21 @@ impl Selection {
         let query = InstanceQuery { limit: Some(PAGE), ..self.filter.with_fixed_times().into() };
         let preview = preview(query.clone(), &request, global).await?;
         let plan = describe(&request, preview.matched, &global.hub);
+        if request.action.is_for_roots() {
+            global.hint("only root instances match; their sub-orchestrations run again through them");
+        }
         if self.dry_run || preview.matched == 0 {
             global.hint(&format!("this would {plan}; nothing was changed"));
             return output::show(&Document::new(preview), FIELDS, global);
         }
         self.consent.check(&plan)?;
         let total = apply(query, &request, preview, global).await?;
+        if total.only_replayed > 0 {
+            output::note(&format!(
+                "no step runs again in {} of them, so nothing changes unless the code has been fixed or rolled back",
+                total.only_replayed
+            ));
+        }
         let exit = if total.failures.is_empty() { Exit::Done } else { Exit::Failure };
         output::show(&Document::new(total), FIELDS, global).and(Ok(exit))
     }
@@ -58,7 +67,7 @@ impl Selection {
 fn describe(request: &BulkRequest, count: u64, hub: &str) -> String {
     let noun = if count == 1 { "instance" } else { "instances" };
     let effect = if request.action == BulkAction::Restart {
-        ", discarding history and output"
+        ", discarding history and output and terminating running sub-orchestrations"
     } else if request.recursive == Some(true) {
         ", with sub-orchestrations"
     } else {
@@ -126,6 +135,7 @@ async fn apply(
         }
         total.matched += part.matched;
         total.changed += part.changed;
+        total.only_replayed += part.only_replayed;
         total.failures.extend(part.failures);
         query.cursor = part.next;
         if query.cursor.is_none() {

@@ -6,6 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 /// All given conditions must match. Empty text is rejected where an unset shell variable would select everything.
 #[derive(Debug, Args)]
 #[group(id = "filter", multiple = true)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(super) struct Filter {
     /// Only these statuses, comma-separated: pending, running, suspended, completed, failed, terminated,
     /// stuck, held
@@ -45,6 +46,9 @@ pub(super) struct Filter {
     /// Only instances whose custom status contains this text
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     custom_status: Option<String>,
+    /// Only instances that are not sub-orchestrations
+    #[arg(long)]
+    roots: bool,
 }
 
 impl Filter {
@@ -73,6 +77,7 @@ impl From<Filter> for api::InstanceQuery {
             name: filter.name,
             version: if filter.unversioned { Some(String::new()) } else { filter.version },
             tag: filter.tag,
+            roots: filter.roots.then_some(true),
             custom_status: filter.custom_status,
             created_from: filter.created_from,
             created_before: filter.created_before,

@@ -10,6 +10,7 @@ pub(super) mod local;
 pub(super) mod queue;
 mod read;
 pub(super) mod restore;
+mod rewind;
 mod start;
 
 use clap::Subcommand;
@@ -48,8 +49,8 @@ pub(crate) enum Instance {
     Resume(act::Suspension),
     /// Restart ended instances with the same id, name, version, input and tags
     Restart(act::Restart),
-    /// Retry the failed steps of failed instances
-    Rewind(act::Rewind),
+    /// Retry the failed steps of failed instances, or reset an instance to a step
+    Rewind(rewind::Rewind),
     /// Terminate instances
     Terminate(act::Terminate),
     /// Delete ended instances and their histories

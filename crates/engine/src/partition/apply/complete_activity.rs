@@ -61,9 +61,10 @@ fn settle(state: &mut State, recorded: &mut Option<Recorded>, command: &Complete
             .instance(&command.activity.instance_id())?
             .map(|instance| Recorded { instance, changed: false });
     }
-    let current = recorded.as_mut().filter(|Recorded { instance, .. }| {
-        !instance.is_ended() && instance.row.execution == command.execution
-    });
+    let current = match recorded.as_mut() {
+        Some(found) if state.owns_activity(&found.instance, &command.execution, task)? => Some(found),
+        Some(_) | None => None,
+    };
     let Some(Recorded { instance, changed }) = current else {
         return if state.close_detached_activity(task)? { Ok(Reply::Done) } else { stale };
     };

@@ -7,7 +7,7 @@ use crate::event::{
 use crate::id::InstanceId;
 use crate::partition::apply::entities::asking;
 use crate::partition::apply::event;
-use crate::partition::command::{ChildEnded, ForgetChild, MessageBody, Moment, Parent};
+use crate::partition::command::{ChildEnded, ForgetChild, MessageBody, Moment, Parent, RESET_SINCE};
 use crate::partition::effect::Effect;
 use crate::partition::feed::Lifecycle;
 use crate::partition::state::State;
@@ -132,7 +132,7 @@ pub(super) fn end(
         result: output.clone(),
         failure_details: failure.clone(),
     };
-    if ending == Ending::Failed && state.edition >= UNREAD_KEPT_SINCE {
+    if state.edition >= RESET_SINCE || (ending == Ending::Failed && state.edition >= UNREAD_KEPT_SINCE) {
         state.unread_events(instance)?.iter().for_each(|raised| addition.push_hidden(raised));
     }
     addition.push_hidden(&event(state.at, EventKind::ExecutionCompleted(completed)));

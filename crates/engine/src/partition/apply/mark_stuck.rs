@@ -19,7 +19,12 @@ const STUCK: &str = "WorkItemStuck";
 
 pub(super) fn apply(state: &mut State, command: &MarkStuck) -> Loaded<Reply> {
     let instance = state.instance_named(&command.instance)?;
-    let current = instance.filter(|found| !found.is_ended() && found.row.execution == command.execution);
+    let current = match (instance, &command.activity) {
+        (Some(found), Some(it)) => {
+            state.owns_activity(&found, &command.execution, it.task())?.then_some(found)
+        }
+        (found, _) => found.filter(|found| !found.is_ended() && found.row.execution == command.execution),
+    };
     match (current, &command.activity) {
         (Some(instance), Some(activity)) => fail_activity(state, instance, activity, &command.reason),
         (Some(instance), None) => mark_instance(state, instance, &command.reason),

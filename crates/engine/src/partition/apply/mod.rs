@@ -77,6 +77,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
             client(state, call(&c.request), |s| entities::requests::release_lock(s, c))
         }
         Command::ResumeEntity(c) => client(state, call(&c.request), |s| entities::requests::resume(s, c)),
+        Command::StopEntity(c) => client(state, call(&c.request), |s| entities::requests::stop(s, c)),
         Command::StorePayload(c) => answer(state, |s| s.store_part(c)),
         Command::CompleteEntityBatch(c) => answer(state, |s| entities::batch::complete(s, c)),
         Command::MarkEntityStuck(c) => answer(state, |s| entities::batch::mark_stuck(s, c)),

@@ -1,32 +1,53 @@
-//! Appends an external event to the inbox of an unfinished instance, or drops it if the instance
-//! has ended.
+//! Appends an external event to the inbox of an unfinished instance. A failed instance keeps it for a rewind, and
+//! other ended ones drop it.
 //!
 //! The worker matches event names.
 
-use crate::event::{EventKind, EventRaised};
+use crate::event::{EventKind, EventRaised, HistoryEvent};
 use crate::limits;
+use crate::partition::StatusName;
 use crate::partition::apply::event;
-use crate::partition::command::RaiseEvent;
+use crate::partition::command::{RESET_SINCE, RaiseEvent};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
+use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
+use crate::partition::state::instances::Instance;
 use crate::rows::Loaded;
+use crate::wire;
 
 pub(super) fn apply(state: &mut State, command: &RaiseEvent) -> Loaded<Reply> {
     let Some(mut instance) = state.instance_named(&command.instance)? else {
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     };
-    if instance.is_ended() {
-        return Ok(Reply::Unchanged);
-    }
     if instance.row.inbox.is_some_and(|inbox| inbox.length() >= limits::INBOX_EVENTS_MAX) {
         return Ok(Reply::Refused(Refusal::InboxFull));
     }
     let raised = EventRaised { name: command.name.clone(), input: command.input.clone() };
     let raised = event(state.at, EventKind::EventRaised(raised));
-    state.push_inbox(&mut instance, Addressee::Instance, &raised)?;
-    state.store(&mut instance)?;
-    state.offer_turn(&instance);
+    deliver(state, &mut instance, &raised)
+}
+
+pub(super) fn deliver(state: &mut State, instance: &mut Instance, raised: &HistoryEvent) -> Loaded<Reply> {
+    let history = instance.row.history.unwrap_or_default().bytes();
+    if !instance.is_ended() {
+        state.push_inbox(instance, Addressee::Instance, raised)?;
+    } else if instance.status().shown() != StatusName::Failed
+        || state.edition < RESET_SINCE
+        || history > limits::REWIND_BYTES_MAX
+    {
+        return Ok(Reply::Unchanged);
+    } else if history + wire::delimited_len(prost::Message::encoded_len(raised)) as u64
+        > limits::REWIND_BYTES_MAX
+    {
+        return Ok(Reply::Refused(Refusal::InboxFull));
+    } else {
+        let mut addition = Addition::default();
+        addition.push_hidden(raised);
+        state.append_history(instance, addition)?;
+    }
+    state.store(instance)?;
+    state.offer_turn(instance);
     Ok(Reply::Done)
 }
 
@@ -37,7 +58,7 @@ mod tests {
 
     use super::*;
     use crate::id::{InstanceId, LogId};
-    use crate::partition::state::instances::{Instance, InstanceRow};
+    use crate::partition::state::instances::InstanceRow;
     use crate::partition::state::keys;
     use crate::partition::state::queue::{QueueChunk, QueueHead};
     use crate::partition::state::status::{Running, Status};

@@ -11,7 +11,7 @@ use crate::event::{
 use crate::id::{InstanceId, LogId, PartitionId};
 use crate::partition::apply::entities::{self, asking, locking};
 use crate::partition::apply::lifecycle::{self, Reach};
-use crate::partition::apply::{event, rewind, start_orchestration, terminate};
+use crate::partition::apply::{event, raise_event, rewind, start_orchestration, terminate};
 use crate::partition::command::{
     ChildEnded, Message, MessageBody, Parent, PurgeInstance, ReceiveMessages, SendEvent, StartChild,
     TerminateInstance,
@@ -82,7 +82,7 @@ fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
             Some(parent) => state.forget_child(&parent, &message.parent),
             None => Ok(()),
         },
-        MessageBody::RewindChild(message) => rewind::receive(state, message),
+        MessageBody::RewindChild(message) => rewind::children::receive(state, message),
         MessageBody::EntityOperation(message) => entities::receive(state, message),
         MessageBody::EntityReplied(message) => asking::receive_reply(state, message),
         MessageBody::LockEntities(message) => locking::receive_request(state, message),
@@ -173,17 +173,13 @@ fn child_ended(state: &mut State, message: &ChildEnded) -> Loaded<()> {
 }
 
 fn receive_event(state: &mut State, message: &SendEvent) -> Loaded<()> {
-    let instance = state.instance_named(&message.instance)?.filter(|instance| !instance.is_ended());
-    let Some(mut instance) = instance else { return Ok(()) };
+    let Some(mut instance) = state.instance_named(&message.instance)? else { return Ok(()) };
     if !matches!(message.event.kind, Some(EventKind::EventRaised(_))) {
         return Ok(());
     }
     let mut raised = message.event.clone();
     raised.timestamp = Some(state.at.into());
-    state.push_inbox(&mut instance, Addressee::Instance, &raised)?;
-    state.store(&mut instance)?;
-    state.offer_turn(&instance);
-    Ok(())
+    raise_event::deliver(state, &mut instance, &raised).map(drop)
 }
 
 fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<()> {

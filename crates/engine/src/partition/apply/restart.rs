@@ -5,7 +5,7 @@
 
 use crate::mutants;
 use crate::partition::apply::lifecycle::{self, Reach};
-use crate::partition::command::Restart;
+use crate::partition::command::{RESET_SINCE, Restart};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::instances::NewInstance;
@@ -13,7 +13,7 @@ use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
 pub(super) fn apply(state: &mut State, command: &Restart) -> Loaded<Reply> {
-    let Some(ended) = state.instance_named(&command.instance)? else {
+    let Some(mut ended) = state.instance_named(&command.instance)? else {
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     };
     if !ended.is_ended() {
@@ -31,6 +31,9 @@ pub(super) fn apply(state: &mut State, command: &Restart) -> Loaded<Reply> {
         scheduled_start: None,
     };
     state.remember_start(&ended)?;
+    if command.recursive && state.edition >= RESET_SINCE {
+        lifecycle::terminate_children(state, &mut ended, None)?;
+    }
     lifecycle::remove(state, &ended, Reach::Instance)?;
     lifecycle::create(state, &ended.id, birth, input)?;
     Ok(Reply::Started { instance: ended.id, by: state.id })

@@ -36,6 +36,20 @@ pub struct DeleteEntity {
     pub caller: String,
 }
 
+/// Discards the signals that an entity sends to itself, until [`ResumeEntity`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct StopEntity {
+    /// The entity id. The entity need not exist.
+    #[prost(string, tag = "1")]
+    pub entity: String,
+    /// See [`SignalEntity::request`].
+    #[prost(message, optional, tag = "2")]
+    pub request: Option<RequestId>,
+    /// Scheduled signals to cancel: the keys from one [`super::signals::SignalsPage`].
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub cancel: Vec<bytes::Bytes>,
+}
+
 /// Releases a lock whose holder's execution has ended.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReleaseLock {

@@ -9,5 +9,6 @@
 
 pub(crate) mod command;
 pub(crate) mod invariants;
+pub mod signals;
 pub(crate) mod view;
 pub mod waits;

@@ -176,14 +176,7 @@ pub(crate) fn schedule_deferred(state: &mut State, instance: &mut Instance) -> L
     }
     for id in std::mem::take(&mut instance.row.deferred_activities) {
         let Some(task) = scheduled.get(&id).cloned() else { continue };
-        let action = ScheduleTask {
-            name: task.name,
-            version: task.version,
-            input: task.input,
-            tags: task.tags,
-            parent_trace_context: task.parent_trace_context,
-        };
-        state.open_activity(instance, Listener::Execution, id, &action);
+        state.open_activity(instance, Listener::Execution, id, &ScheduleTask::from(task));
     }
     Ok(())
 }

@@ -72,6 +72,9 @@ pub struct Search {
     /// The remaining conditions.
     #[prost(message, required, tag = "5")]
     pub attributes: Attributes,
+    /// Only instances without a parent. Nodes before [`super::ROOTS_SINCE`] ignore it.
+    #[prost(bool, tag = "6")]
+    pub roots: bool,
 }
 
 impl Search {
@@ -123,6 +126,7 @@ impl Search {
         statuses.contains(&view.status.wire())
             && view.instance.as_str().starts_with(&self.prefix)
             && view.instance.as_str().contains(id_contains)
+            && !(self.roots && view.parent.is_some())
             && self.created.contains(view.created)
             && updated.contains(view.completed.unwrap_or(view.updated))
             && name.as_ref().is_none_or(|name| *name == view.name)

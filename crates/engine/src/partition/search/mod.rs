@@ -25,6 +25,8 @@ use crate::rows::{Corrupt, Key, KeyBuilder, Range};
 
 /// The first edition whose nodes answer a search query.
 pub const SEARCH_SINCE: u32 = 5;
+/// The first edition whose nodes know [`Search::roots`].
+pub const ROOTS_SINCE: u32 = 6;
 /// Work in one query, during which the partition applies nothing. A scanned row or a KiB counts as 1.
 const WORK_MAX: usize = 16_384;
 /// Work of reading a row by its key.

@@ -12,7 +12,7 @@ use crate::partition::state::State;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::keys::{self, TaskKey};
 use crate::partition::state::values::ValueRow;
-use crate::rows::{Cached, Loaded};
+use crate::rows::{Cached, Loaded, Range, decode};
 
 /// Inputs up to this size stay in the task's row; larger ones get a row of their own, so that a
 /// page of tasks is small.
@@ -136,6 +136,45 @@ impl State<'_> {
     ) -> Loaded<()> {
         instance.row.open_activities = instance.row.open_activities.saturating_sub(1);
         self.remove_activity(instance.row.number, task, row)
+    }
+
+    /// Moves the open tasks with these action ids from an earlier execution, and removes their ids from `wanted`. They
+    /// keep their keys, so workers that are running them can still report.
+    pub(crate) fn adopt_activities(
+        &mut self,
+        instance: &mut Instance,
+        earlier: &Instance,
+        wanted: &mut BTreeMap<i32, ScheduleTask>,
+    ) -> Loaded<()> {
+        let (from, to, count) = (earlier.row.number, instance.row.number, earlier.row.open_activities);
+        if count == 0 {
+            return Ok(());
+        }
+        let rows = self.tx.range(&Range::all(keys::of(keys::ACTIVITY, from), count as usize))?;
+        let rows =
+            rows.iter().filter_map(|(key, row)| Some((keys::task_of(key)?, decode::<ActivityRow>(row))));
+        let rows: Vec<_> = rows.filter(|(_, row)| wanted.remove(&row.task).is_some()).collect();
+        let with_input = rows.iter().filter(|(_, row)| row.input_apart);
+        self.tx.want(with_input.map(|(task, _)| keys::activity_input(from, *task)))?;
+        for (task, mut row) in rows {
+            if row.input_apart
+                && let Some(input) = self.tx.bytes(&keys::activity_input(from, task))?
+            {
+                self.tx.insert_bytes(keys::activity_input(to, task), input);
+            }
+            self.remove_activity(from, task, &row)?;
+            row.execution = instance.row.execution.clone();
+            self.tx.insert_kept(keys::activity(to, task), &Cached::from(row));
+            instance.row.open_activities += 1;
+        }
+        Ok(())
+    }
+
+    /// Whether a task that `execution` scheduled belongs to the running execution, which may have adopted it.
+    pub(crate) fn owns_activity(&self, instance: &Instance, execution: &str, task: TaskKey) -> Loaded<bool> {
+        Ok(!instance.is_ended()
+            && (instance.row.execution.as_str() == execution
+                || (task.by < instance.begun() && self.activity(instance, task)?.is_some())))
     }
 
     /// Closes a detached task. Returns `false` if there is none.

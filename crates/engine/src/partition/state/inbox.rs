@@ -184,6 +184,18 @@ impl State<'_> {
         Ok(events)
     }
 
+    /// The queued events of the current execution; `None` above the byte limit of a rewind.
+    pub(crate) fn whole_inbox(&self, instance: &Instance) -> Loaded<Option<Vec<HistoryEvent>>> {
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        instance.inbox_queue().scan(&self.tx, instance.row.inbox, |item| {
+            bytes += item.len() as u64;
+            let item = Some(InboxItem::read(item)).filter(|item| item.is_for(instance.row.number));
+            events.extend(item.and_then(|item| HistoryEvent::decode(item.event).ok()));
+            if bytes > REWIND_BYTES_MAX { ScanControl::Enough } else { ScanControl::Further }
+        })?;
+        Ok((bytes <= REWIND_BYTES_MAX).then_some(events))
+    }
+
     /// Dequeues the first `count` events and returns those addressed to the current execution.
     pub(crate) fn take_inbox(&mut self, instance: &mut Instance, count: u32) -> Loaded<Vec<Bytes>> {
         let Some(mut head) = instance.row.inbox else { return Ok(Vec::new()) };

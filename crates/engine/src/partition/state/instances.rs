@@ -269,8 +269,8 @@ impl Instance {
         self.status_mut().become_terminating(recursive);
     }
 
-    pub(crate) fn become_rewound(&mut self) -> bool {
-        self.status_mut().become_rewound()
+    pub(crate) fn become_rewound(&mut self) {
+        self.status_mut().become_rewound();
     }
 
     pub(crate) fn become_ended(&mut self, ending: Ending, at: Timestamp) {

@@ -41,6 +41,7 @@ pub(crate) const MAILBOX: u8 = 0x22;
 pub(crate) const SCHEDULED: u8 = 0x23;
 pub(crate) const LOCK_REQUEST: u8 = 0x24;
 pub(crate) const LOCKED: u8 = 0x25;
+pub(crate) const STOPPED: u8 = 0x2a;
 pub(crate) const PAYLOAD: u8 = 0x50;
 pub(crate) const PAYLOAD_PART: u8 = 0x51;
 pub(crate) const PAYLOAD_IDLE: u8 = 0x52;
@@ -190,6 +191,10 @@ pub(crate) fn lock_request(number: u64, section: &Section) -> Key {
 
 pub(crate) fn locked(id: &EntityId) -> Key {
     KeyBuilder::table(LOCKED).text(id.as_str()).key()
+}
+
+pub(crate) fn stopped(entity: &str) -> Key {
+    KeyBuilder::table(STOPPED).text(entity).key()
 }
 
 /// A large payload, by content hash.

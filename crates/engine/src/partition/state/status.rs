@@ -10,6 +10,7 @@
 //! Running, Terminating --(turn result)----> Completed | Failed | Terminated
 //! any open    --(forced, or never began)--> Terminated
 //! Failed      --(rewind)------------------> Running
+//! any but Suspended --(reset)-------------> Running
 //! ```
 //!
 //! Continue-as-new is not a transition: the instance stays Running in a new execution.
@@ -180,12 +181,10 @@ impl Status {
         *self = Self::Terminating(Terminating { recursive });
     }
 
-    pub(super) fn become_rewound(&mut self) -> bool {
-        let failed = matches!(self, Self::Failed(_));
-        if failed {
+    pub(super) fn become_rewound(&mut self) {
+        if !matches!(self, Self::Suspended(_)) {
             *self = Self::Running(Running {});
         }
-        failed
     }
 
     pub(super) fn become_ended(&mut self, ending: Ending, at: Timestamp) {

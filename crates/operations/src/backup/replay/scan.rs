@@ -176,6 +176,7 @@ pub(in crate::backup) fn client_request(
         Command::PutSchedule(it) => ("schedule", it.name.as_str(), ""),
         Command::ChangeSchedule(it) => ("schedule", it.name.as_str(), ""),
         Command::ReleaseLock(it) => ("unlock", it.entity.as_str(), ""),
+        Command::StopEntity(it) => ("stop-entity", it.entity.as_str(), ""),
         Command::ResumeEntity(it) => ("resume-entity", it.entity.as_str(), ""),
         Command::ImportInstance(it) => ("import", it.instance.as_str(), ""),
         other => describe(other).map(|(kind, id, name)| (kind.as_str(), id, name))?,

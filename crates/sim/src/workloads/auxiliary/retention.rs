@@ -113,7 +113,7 @@ impl World {
             let (instance, partition) = (id.to_string(), id.partition(self.setup.partitions));
             self.begin_old(partition, |execution| match id.as_str() == FRAIL.0 {
                 true => Command::Rewind(Rewind { instance, ..Rewind::default() }),
-                false => Command::Restart(Restart { instance, execution, request: None }),
+                false => Command::Restart(Restart { instance, execution, ..Restart::default() }),
             });
         }
     }

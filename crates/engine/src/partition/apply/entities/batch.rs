@@ -98,6 +98,9 @@ fn perform(state: &mut State, from: &EntityId, action: Option<&OperationActionKi
     match action {
         Some(OperationActionKind::Signal(operation)) => {
             let Ok(target) = EntityId::parse_in(state.edition, &operation.entity) else { return Ok(()) };
+            if target == *from && state.is_stopped(from.as_str())? {
+                return Ok(());
+            }
             let mut operation = operation.clone();
             target.as_str().clone_into(&mut operation.entity);
             state.send(target.as_instance(), MessageBody::EntityOperation(operation))

@@ -2,7 +2,9 @@
 
 use crate::limits;
 use crate::partition::apply::entities::{Arrival, arrive};
-use crate::partition::command::{DeleteEntity, EntityOperation, ReleaseLock, ResumeEntity, SignalEntity};
+use crate::partition::command::{
+    DeleteEntity, EntityOperation, ReleaseLock, ResumeEntity, SignalEntity, StopEntity,
+};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
 use crate::rows::Loaded;
@@ -36,12 +38,18 @@ pub(in crate::partition::apply) fn release_lock(state: &mut State, command: &Rel
     Ok(Reply::Done)
 }
 
+pub(in crate::partition::apply) fn stop(state: &mut State, command: &StopEntity) -> Loaded<Reply> {
+    let cancelled = state.cancel_operations(&command.entity, &command.cancel)?;
+    Ok(if state.set_stopped(&command.entity, true)? || cancelled { Reply::Done } else { Reply::Unchanged })
+}
+
 pub(in crate::partition::apply) fn resume(state: &mut State, command: &ResumeEntity) -> Loaded<Reply> {
+    let was_stopped = state.set_stopped(&command.entity, false)?;
     let Some(mut entity) = state.entity_named(&command.entity)? else {
-        return Ok(Reply::Refused(Refusal::InstanceNotFound));
+        return Ok(if was_stopped { Reply::Done } else { Reply::Refused(Refusal::InstanceNotFound) });
     };
     if entity.row.stuck.take().is_none() {
-        return Ok(Reply::Unchanged);
+        return Ok(if was_stopped { Reply::Done } else { Reply::Unchanged });
     }
     state.meta.stuck_entities = state.meta.stuck_entities.saturating_sub(1);
     entity.row.sifting = false;

@@ -33,19 +33,16 @@ pub(super) struct FinalTimers {
 impl FinalTimers {
     /// Takes a reading that treats them as ordinary timers.
     pub(super) fn find(history: &History, reading: &Reading) -> Self {
-        let (mut fired, mut last_child) = (BTreeMap::new(), None);
+        let mut fired = BTreeMap::new();
         for (at, (_, event)) in history.iter().enumerate() {
             if let Role::Succeeds(Name::Timer(id)) = role(event) {
                 fired.insert(id, at);
-            } else if let Role::Request(Name::Child(id)) = role(event) {
-                last_child = last_child.max(Some(id));
             }
         }
         let turns = reading.turns.iter().zip(reading.turns.iter().skip(1));
         let pairs = turns.flat_map(|(from, to)| pair_in_turn(history, reading, *from..*to));
         let timers = pairs.filter_map(|(failure, (created, id))| {
-            // A child records its action id in its own partition, so it cannot be renumbered.
-            (last_child < Some(id)).then_some((failure, Timer { id, created, fired: *fired.get(&id)? }))
+            Some((failure, Timer { id, created, fired: *fired.get(&id)? }))
         });
         let by_failure: BTreeMap<usize, Timer> = timers.collect();
         let positions = by_failure.values().flat_map(|timer| [timer.created, timer.fired]).collect();
@@ -107,12 +104,14 @@ fn is_due_at(event: &HistoryEvent, now: Timestamp) -> bool {
     timer.fire_at.map(Timestamp::from).is_some_and(|due| due <= now && now.since(due) < CLOCK_PRECISION)
 }
 
-/// The action id that an event confirms or answers. Children precede all final timers.
+/// The action id that an event confirms or answers.
 fn action_id(event: &mut HistoryEvent) -> Option<&mut i32> {
     let is_action = matches!(role(event), Role::Request(_) | Role::OneWay);
     match &mut event.kind {
         Some(EventKind::TaskCompleted(done)) => Some(&mut done.task_scheduled_id),
         Some(EventKind::TaskFailed(done)) => Some(&mut done.task_scheduled_id),
+        Some(EventKind::SubOrchestrationInstanceCompleted(done)) => Some(&mut done.task_scheduled_id),
+        Some(EventKind::SubOrchestrationInstanceFailed(done)) => Some(&mut done.task_scheduled_id),
         Some(EventKind::TimerFired(done)) => Some(&mut done.timer_id),
         _ => is_action.then_some(&mut event.event_id),
     }

@@ -5,33 +5,29 @@
 //! retry or compensation, and stays, because replay must produce the same actions. If the action
 //! came only in a later turn, the orchestration either caught the failure at a join or advanced
 //! another branch; its own failure details show which. The same test applies to a step's final
-//! failure in a turn that only retried other steps (`retries`).
+//! failure in a turn that only retried other steps (`retries`). A failure that the
+//! orchestration outlived by a turn is removed only with evidence (`causes`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::causes::Causes;
 use super::final_timers::FinalTimers;
+use super::plan::Plan;
+use super::preview::{Fate, Obstacle};
 use super::retries::{self, Retries};
-use crate::event::{EventKind, FailureDetails, HistoryEvent, SubOrchestrationInstanceCreated};
+use crate::event::{EventKind, FailureDetails, HistoryEvent};
 use crate::mutants;
-use crate::partition::effect::Refusal;
+use crate::partition::command::RESET_SINCE;
 use crate::partition::state::children::ChildRow;
 use crate::partition::state::history::Audience;
 
 /// First edition in which a rewind recognises [`FinalTimers`].
 const FINAL_TIMERS_SINCE: u32 = 6;
 /// Length of the prefix by which a failure message is recognised inside another, which may be truncated.
-const QUOTED_CHARS: usize = 100;
+pub(super) const QUOTED_CHARS: usize = 100;
 
 /// A history including its display-only events.
 pub(super) type History = Vec<(Audience, HistoryEvent)>;
-
-/// The part of a failed history that a rewind retains.
-#[derive(Debug)]
-pub(super) struct RewoundHistory {
-    pub(super) history: History,
-    /// The children to await again, by their index among the execution's children.
-    pub(super) awaited: BTreeMap<usize, SubOrchestrationInstanceCreated>,
-}
 
 /// Whether to remove failures that caused no action although the orchestration continued in a later
 /// turn. Wrongly keeping one costs another rewind; removing a caught one corrupts the history
@@ -112,6 +108,11 @@ pub(in super::super) fn role(event: &HistoryEvent) -> Role<'_> {
     }
 }
 
+/// Whether the event confirms an action of the orchestration.
+pub(super) fn is_action(event: &HistoryEvent) -> bool {
+    matches!(role(event), Role::Request(_) | Role::OneWay)
+}
+
 /// A step's state at the end of the history.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum StepStatus {
@@ -129,7 +130,9 @@ pub(super) struct Step {
     /// The position of the scheduling event.
     pub(super) asked: usize,
     /// Its index among the execution's children; `None` if it is not a child or was never created.
-    child: Option<usize>,
+    pub(super) child: Option<usize>,
+    /// The position of its result.
+    pub(super) answered: Option<usize>,
     pub(super) standing: StepStatus,
 }
 
@@ -149,7 +152,7 @@ pub(super) struct Reading {
 impl Reading {
     fn new(history: &History, children: &[ChildRow], passed: Passed, edition: u32) -> Self {
         let with = |final_timers| {
-            let mut reading = read(history, children, final_timers);
+            let mut reading = read(history, children, final_timers, edition);
             if passed != Passed::IfSuspected {
                 reading.retries = retries::find(history, &reading);
             }
@@ -165,7 +168,7 @@ impl Reading {
     }
 
     /// Whether the failure at this position and turn caused no action, or arrived in the final turn.
-    fn is_unanswered(&self, at: usize, turn: usize) -> bool {
+    pub(super) fn is_unanswered(&self, at: usize, turn: usize) -> bool {
         let is_silent = !self.asking.contains(&turn) && !self.retries.retried.contains(&at);
         turn + 1 >= self.turns.len() || is_silent || self.retries.last_beside.contains(&at)
     }
@@ -176,7 +179,12 @@ impl Reading {
     }
 }
 
-fn read(history: &History, children: &[ChildRow], final_timers: FinalTimers) -> Reading {
+pub(super) fn read(
+    history: &History,
+    children: &[ChildRow],
+    final_timers: FinalTimers,
+    edition: u32,
+) -> Reading {
     let turns = history.iter().enumerate().filter(|(_, (_, event))| matches!(role(event), Role::TurnBegins));
     let mut reading =
         Reading { turns: turns.map(|(at, _)| at).collect(), final_timers, ..Reading::default() };
@@ -188,18 +196,18 @@ fn read(history: &History, children: &[ChildRow], final_timers: FinalTimers) -> 
         match role(event) {
             _ if reading.final_timers.contains(at) => {}
             Role::Request(name) => {
-                let child = child_of(event, children, &mut next_child);
+                let child = child_of(event, children, &mut next_child, edition);
                 open.entry(name).or_default().push_back(reading.steps.len());
-                reading.steps.push(Step { asked: at, child, standing: StepStatus::Open });
+                reading.steps.push(Step { asked: at, child, answered: None, standing: StepStatus::Open });
                 reading.asking.insert(turn);
             }
             Role::Succeeds(name) => {
                 let step = open.get_mut(&name).and_then(VecDeque::pop_front);
-                close(&mut reading, step, StepStatus::Succeeded);
+                close(&mut reading, step, at, StepStatus::Succeeded);
             }
             Role::Fails(name, _) => {
                 let step = open.get_mut(&name).and_then(VecDeque::pop_front);
-                close(&mut reading, step, StepStatus::Failed { at, turn });
+                close(&mut reading, step, at, StepStatus::Failed { at, turn });
             }
             Role::OneWay => {
                 reading.asking.insert(turn);
@@ -210,16 +218,20 @@ fn read(history: &History, children: &[ChildRow], final_timers: FinalTimers) -> 
     reading
 }
 
-fn close(reading: &mut Reading, step: Option<usize>, status: StepStatus) {
+fn close(reading: &mut Reading, step: Option<usize>, at: usize, status: StepStatus) {
     if let Some(step) = step.and_then(|step| reading.steps.get_mut(step)) {
         step.standing = status;
+        step.answered = Some(at);
     }
 }
 
 /// Children are listed in scheduling order, omitting those that were never created.
-fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize) -> Option<usize> {
+fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize, edition: u32) -> Option<usize> {
     let Some(EventKind::SubOrchestrationInstanceCreated(created)) = &event.kind else { return None };
-    let is_match = |row: &ChildRow| row.child == created.instance_id && row.parent.task == event.event_id;
+    // An ended child's link keeps its action id when the removal of final timers lowers the event's.
+    let is_step =
+        |task: i32| task == event.event_id || (edition >= FINAL_TIMERS_SINCE && task > event.event_id);
+    let is_match = |row: &ChildRow| row.child == created.instance_id && is_step(row.parent.task);
     let found = *next + children.get(*next..)?.iter().position(is_match)?;
     *next = found + 1;
     Some(found)
@@ -231,12 +243,14 @@ pub(super) fn unfail(
     children: &[ChildRow],
     passed: Passed,
     edition: u32,
-) -> Result<RewoundHistory, Refusal> {
+) -> Result<Plan, Obstacle> {
     let reading = Reading::new(&history, children, passed, edition);
     let last = reading.turns.len().saturating_sub(1);
     let last_at = reading.turns.last().copied().unwrap_or(0);
     let mut gone: BTreeSet<usize> = BTreeSet::new();
-    let mut awaited = BTreeMap::new();
+    let (mut plan, mut awaited) = (Plan::default(), Vec::new());
+    let causes =
+        (edition >= RESET_SINCE && passed == Passed::IfTheCause).then(|| Causes::find(&history, &reading));
     let asked_last = reading.asking.range(..last).next_back().copied().unwrap_or(0);
     let go_from = passed.go_from(&history, &reading, asked_last);
     for step in &reading.steps {
@@ -244,7 +258,7 @@ pub(super) fn unfail(
         if matches!((step.standing, scheduled), (StepStatus::Open, Some(EventKind::EntityOperationCalled(_))))
         {
             // The entity still executes the call, and would execute it twice.
-            return Err(Refusal::UsedEntities);
+            return Err(Obstacle::UsedEntities);
         }
         let again = match step.standing {
             StepStatus::Open => !mutants::active(mutants::REWIND_KEEPS_OPEN_TASKS),
@@ -252,23 +266,23 @@ pub(super) fn unfail(
             StepStatus::Failed { at, turn } => {
                 let is_removed =
                     !reading.is_passed(turn, asked_last) || go_from.is_some_and(|from| at >= from);
-                is_removed && reading.is_unanswered(at, turn) && gone.insert(at)
+                is_removed
+                    && causes.as_ref().is_none_or(|causes| causes.include(&history, step))
+                    && reading.is_unanswered(at, turn)
+                    && gone.insert(at)
             }
         };
-        match (step.child, scheduled) {
-            _ if !again => {}
-            (Some(child), Some(EventKind::SubOrchestrationInstanceCreated(created)))
-                if step.asked < last_at =>
-            {
-                awaited.insert(child, created.clone());
-            }
-            _ => {
-                gone.insert(step.asked);
-            }
+        if !again {
+            let is_final = matches!(step.standing, StepStatus::Failed { at, .. } if !reading.retries.retried.contains(&at));
+            plan.fates.extend(is_final.then_some((step.asked, Fate::StaysFailed)));
+        } else if let Some(child) = step.child.filter(|_| step.asked < last_at) {
+            awaited.push((child, step.asked));
+        } else {
+            gone.insert(step.asked);
         }
     }
     for (at, (_, event)) in history.iter().enumerate() {
-        let of_the_end = at > last_at && matches!(role(event), Role::Request(_) | Role::OneWay);
+        let of_the_end = at > last_at && is_action(event);
         // The orchestration failed before it reached the termination, but a replay would reach it.
         let is_outrun =
             passed != Passed::IfSuspected && matches!(event.kind, Some(EventKind::ExecutionTerminated(_)));
@@ -278,12 +292,19 @@ pub(super) fn unfail(
     }
     let stays = |at: usize| !gone.contains(&at);
     if holds_locks(history.iter().enumerate().filter(|(at, _)| stays(*at)).map(|(_, (_, event))| event)) {
-        return Err(Refusal::UsedEntities);
+        return Err(Obstacle::UsedEntities);
     }
+    let repeated = gone.iter().filter(|at| history.get(**at).is_some_and(|(_, event)| is_action(event)));
+    plan.fates.extend(repeated.map(|at| (*at, Fate::RunsAgain)));
     reading.final_timers.remove_with_failures(&mut history, &mut gone);
-    let empty = empty_turns(&history, &reading.turns, &gone);
-    let kept = history.into_iter().enumerate().filter(|(at, _)| !gone.contains(at) && !empty.contains(at));
-    Ok(RewoundHistory { history: kept.map(|(_, event)| event).collect(), awaited })
+    awaited.into_iter().for_each(|(child, at)| plan.await_child(child, &history, at));
+    gone.extend(empty_turns(&history, &reading.turns, &gone));
+    history
+        .into_iter()
+        .enumerate()
+        .filter(|(at, _)| !gone.contains(at))
+        .for_each(|(at, it)| plan.keep(at, it));
+    Ok(plan)
 }
 
 impl Passed {
@@ -291,7 +312,7 @@ impl Passed {
     /// the final one.
     fn go_from(self, history: &History, reading: &Reading, asked_last: usize) -> Option<usize> {
         let last = reading.turns.len().saturating_sub(1);
-        let own = history.last().and_then(|(_, event)| failure(event));
+        let own = own_failure(history);
         let quoted = |met: BTreeMap<String, usize>| {
             // An empty quote would match every message.
             let quotes = met.iter().map(|(quote, position)| (quote.as_str(), *position));
@@ -343,7 +364,10 @@ struct Quote<'a> {
 }
 
 /// The lowest position among the quotes that occur in any text. Makes one pass over the texts.
-fn first_quoted<'a>(texts: impl Iterator<Item = &'a str>, mut placed: Vec<(&str, usize)>) -> Option<usize> {
+pub(super) fn first_quoted<'a>(
+    texts: impl Iterator<Item = &'a str>,
+    mut placed: Vec<(&str, usize)>,
+) -> Option<usize> {
     // A quote that is a prefix of the text is also a prefix of the last quote that is not greater than it.
     let longest = |quotes: &[Quote], text: &str| {
         let last = quotes.partition_point(|quote| quote.text <= text).checked_sub(1);
@@ -366,7 +390,12 @@ fn failed_right_after_rewind(history: &History, reading: &Reading) -> bool {
     before.is_some_and(|(_, event)| matches!(event.kind, Some(EventKind::ExecutionRewound(_))))
 }
 
-fn failure(event: &HistoryEvent) -> Option<&FailureDetails> {
+/// The orchestration's own failure. Only unread events can follow it.
+pub(super) fn own_failure(history: &History) -> Option<&FailureDetails> {
+    failure(&history.iter().rfind(|(_, event)| !matches!(event.kind, Some(EventKind::EventRaised(_))))?.1)
+}
+
+pub(super) fn failure(event: &HistoryEvent) -> Option<&FailureDetails> {
     match role(event) {
         Role::Fails(_, failure) | Role::Ends(failure) => failure,
         Role::TurnBegins | Role::Request(_) | Role::Succeeds(_) | Role::OneWay | Role::Other => None,

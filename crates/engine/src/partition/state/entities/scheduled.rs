@@ -1,4 +1,4 @@
-//! Scheduled entity operations, keyed by due time and otherwise invisible until then.
+//! Scheduled entity operations, keyed by due time, and the entities that may not signal themselves.
 //!
 //! The entity need not exist yet. The `partition` crate waits for the earliest due time.
 
@@ -19,7 +19,45 @@ pub(crate) struct ScheduledRow {
 
 impl Row for ScheduledRow {}
 
+/// Marks a stopped entity. It outlives the entity's row, which exists only while there is state or work.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct StoppedRow {
+    #[prost(message, required, tag = "1")]
+    since: Moment,
+}
+
+impl Row for StoppedRow {}
+
 impl State<'_> {
+    pub(crate) fn is_stopped(&self, entity: &str) -> Loaded<bool> {
+        Ok(self.tx.bytes(&keys::stopped(entity))?.is_some())
+    }
+
+    /// Returns whether that is a change.
+    pub(crate) fn set_stopped(&mut self, entity: &str, is_stopped: bool) -> Loaded<bool> {
+        match (self.is_stopped(entity)?, is_stopped) {
+            (false, true) => self.tx.put(keys::stopped(entity), &StoppedRow { since: self.at.into() })?,
+            (true, false) => self.tx.remove(keys::stopped(entity))?,
+            (true, true) | (false, false) => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Removes those of these operations that are still scheduled for the entity. Returns whether there were any.
+    pub(crate) fn cancel_operations(&mut self, entity: &str, listed: &[bytes::Bytes]) -> Loaded<bool> {
+        let listed = listed.iter().filter(|key| key.first() == Some(&keys::SCHEDULED));
+        let listed = listed.map(|key| Key::from_bytes(key.clone()));
+        self.tx.want(listed.clone())?;
+        let mut found = false;
+        for key in listed {
+            if self.tx.get::<ScheduledRow>(&key)?.is_some_and(|row| row.operation.entity == entity) {
+                self.tx.remove(key)?;
+                found = true;
+            }
+        }
+        Ok(found)
+    }
+
     /// Keeps an operation until it is due.
     pub(crate) fn schedule_operation(&mut self, due: Timestamp, operation: EntityOperation) {
         let task = self.next_task();

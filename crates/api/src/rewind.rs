@@ -1,0 +1,73 @@
+//! Rewinding a failed instance, and resetting any instance to a step.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::Reason;
+use crate::client::operations;
+
+operations! {
+    /// Retries the failed steps of a failed instance, or resets an instance to a step.
+    fn rewind_instance(hub: &str, id: &str) -> Rewound =
+        POST "/api/v1/hubs/{hub}/instances/{id}/rewind", query: RewindQuery, body: Reason;
+}
+
+/// Options for rewinding an instance.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct RewindQuery {
+    /// Also retry failed steps that the orchestration may have handled without scheduling anything.
+    #[serde(default)]
+    #[param(required = false)]
+    pub all_failures: bool,
+    /// Reset the instance, whatever its status: discard the history event with this `number` and all later ones.
+    #[param(minimum = 1)]
+    pub to: Option<u64>,
+    /// With `to`: refuse unless the instance still has this execution ID, normally that of the preview.
+    pub execution: Option<String>,
+    /// Only return the plan.
+    pub dry_run: Option<bool>,
+}
+
+/// The result of a rewind or its preview.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct Rewound {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Instance ID.
+    pub id: String,
+    /// False in a dry run.
+    pub changed: bool,
+    /// The effects, as read just before the change. May be absent for a retry, or while older nodes are running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<RewindPlan>,
+}
+
+/// What a rewind does.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct RewindPlan {
+    /// The execution that the event numbers refer to. The rewind replaces it.
+    pub execution: String,
+    /// Up to 500 affected steps and external events, in history order.
+    pub steps: Vec<RewindStep>,
+    /// Consequences to read before confirming.
+    pub warnings: Vec<String>,
+}
+
+/// A step or external event that a rewind affects.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct RewindStep {
+    /// Number of its history event.
+    pub event: u64,
+    /// `activity`, `sub-orchestration`, `timer`, `event`, `sent-event`, `entity-call`, `entity-signal`, `lock` or
+    /// `unlock`.
+    pub kind: String,
+    /// Empty for timers and locks.
+    pub name: String,
+    /// The instance or entity that it addresses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// `runs again`, `continues`, `delivered again` or `stays failed`.
+    pub effect: String,
+}

@@ -1,0 +1,83 @@
+//! `outlast instance rewind`: retries failed steps, or previews and confirms a reset to a step.
+
+use api::{BulkAction, BulkRequest, RewindQuery, RewindStep, Rewound};
+use clap::Args;
+use clap::builder::Resettable;
+
+use super::act::Targets;
+use crate::args::Global;
+use crate::client::Client;
+use crate::commands::batch::{self, Outcome};
+use crate::failed::{Exit, Failed};
+use crate::output::{self, Column, Document, cell, column};
+
+/// Arguments of `outlast instance rewind`.
+#[derive(Debug, Args)]
+#[command(mut_arg("dry_run", |arg| {
+    arg.conflicts_with(Resettable::<clap::Id>::Reset).help("Only list what would run again or, with a filter, count the instances")
+}))]
+pub(crate) struct Rewind {
+    #[command(flatten)]
+    targets: Targets,
+    /// Also retry failed steps that the orchestration may have handled without scheduling anything
+    #[arg(long)]
+    all_failures: bool,
+    /// Reset one instance of any status: run the step with this number in `instance history` again, and all later ones
+    #[arg(long, value_name = "EVENT", conflicts_with_all = ["filter", "all_failures"])]
+    to: Option<u64>,
+}
+
+const REWOUND: &[Column<Outcome<Rewound>>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("CHANGED", |it, _| cell::plain(&it.applied.as_ref().map(|it| it.changed))),
+    column("NOTE", |it, _| {
+        cell::plain(&it.applied.as_ref().and_then(|it| it.plan.as_ref()).map(|it| it.warnings.join(" ")))
+    }),
+];
+
+const STEPS: &[Column<RewindStep>] = &[
+    column("EVENT", |it, _| cell::plain(&it.event)),
+    column("KIND", |it, _| cell::plain(&it.kind)),
+    column("NAME", |it, _| cell::plain(&it.name)),
+    column("TARGET", |it, _| cell::plain(&it.target)),
+    column("EFFECT", |it, _| cell::plain(&it.effect)),
+];
+
+impl Rewind {
+    pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let Self { targets: Targets { selection, reason }, all_failures, to } = self;
+        if selection.is_filter() {
+            let all_failures = Some(all_failures);
+            let request =
+                BulkRequest { action: BulkAction::Rewind, reason, all_failures, ..Default::default() };
+            return selection.apply(request, global).await;
+        }
+        let (ids, reason) = (batch::ids(selection.ids)?, api::Reason { reason });
+        let mut query = RewindQuery { all_failures, to, ..RewindQuery::default() };
+        if selection.dry_run || to.is_some() {
+            let [id] = ids.as_slice() else {
+                return Err(Failed::usage(
+                    "--to and --dry-run take one instance id, because event numbers differ",
+                ));
+            };
+            let dry = RewindQuery { dry_run: Some(true), ..query.clone() };
+            let request = api::rewind_instance(&global.hub, id, &dry, &reason);
+            let preview = Client::of(global).dry_if(true).send(request).await?;
+            let plan = preview.value.plan.clone().unwrap_or_default();
+            plan.warnings.iter().for_each(|warning| output::note(&cell::plain(warning)));
+            if selection.dry_run {
+                global.hint("nothing was changed");
+                let rows: Vec<_> = plan.steps.into_iter().map(Document::new).collect();
+                return output::show_rows(&preview.map(|_| rows), STEPS, global);
+            }
+            for RewindStep { event, kind, name, target, effect } in plan.steps {
+                let step = format!("{event:>5}  {effect}: {kind} {name} {}", target.unwrap_or_default());
+                output::note(&cell::plain(&step.trim_end()));
+            }
+            selection.consent.check(&format!("reset instance {id:?}, discarding its later history"))?;
+            query.execution = Some(plan.execution);
+        }
+        let rewind = async |id: &str| api::rewind_instance(&global.hub, id, &query, &reason).or_queue(false);
+        batch::each(&ids, rewind, "instances", REWOUND, global).await
+    }
+}

@@ -1,0 +1,201 @@
+//! Describes what a rewind or reset would do. The types are also their encoding between nodes.
+
+use super::plan::Plan;
+use crate::event::{EventKind, HistoryEvent};
+use crate::id::LogId;
+use crate::partition::command::{RESET_SINCE, Rewind};
+use crate::partition::effect::Refusal;
+use crate::partition::state::State;
+use crate::rows::{Needs, WorkingSet};
+use crate::time::Timestamp;
+
+const STEPS_MAX: usize = 500;
+
+/// The effects of a [`Rewind`] on the current state.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Preview {
+    /// Set if it would be refused.
+    #[prost(message, optional, tag = "1")]
+    pub blocked: Option<Blocked>,
+    /// The execution that the event numbers refer to.
+    #[prost(string, tag = "2")]
+    pub execution: String,
+    /// In history order. If there are too many, those that run again have priority.
+    #[prost(message, repeated, tag = "3")]
+    pub steps: Vec<Step>,
+    /// Steps that are not listed.
+    #[prost(uint64, tag = "4")]
+    pub omitted: u64,
+    /// The parent, if it was already sent this instance's outcome.
+    #[prost(string, optional, tag = "5")]
+    pub notified_parent: Option<String>,
+    /// Entities whose locks would be released.
+    #[prost(string, repeated, tag = "6")]
+    pub unlocked: Vec<String>,
+    /// The code would see the same results as before, and no step would be retried.
+    #[prost(bool, tag = "7")]
+    pub only_replays: bool,
+}
+
+/// An affected step or external event.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Step {
+    /// Position in the history, from 1.
+    #[prost(uint64, tag = "1")]
+    pub event: u64,
+    /// What happens to it.
+    #[prost(enumeration = "Fate", tag = "2")]
+    pub fate: i32,
+    /// Such as `activity`.
+    #[prost(string, tag = "3")]
+    pub kind: String,
+    /// Empty for timers and locks.
+    #[prost(string, tag = "4")]
+    pub name: String,
+    /// The instance or entity that it addresses.
+    #[prost(string, optional, tag = "5")]
+    pub target: Option<String>,
+}
+
+/// What a rewind does with a step, most important first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum Fate {
+    /// It runs from its start if the code requests it again.
+    RunsAgain = 0,
+    /// It is awaited again. A failed child may be rewound in turn.
+    Continues = 1,
+    /// The external event is delivered to the new execution.
+    Delivered = 2,
+    /// Its failure is kept.
+    StaysFailed = 3,
+}
+
+/// A refusal with the nearest valid reset points.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Blocked {
+    /// The cause.
+    #[prost(enumeration = "Obstacle", tag = "1")]
+    pub obstacle: i32,
+    /// Number of the nearest earlier event.
+    #[prost(uint64, optional, tag = "2")]
+    pub earlier: Option<u64>,
+    /// Number of the nearest later event.
+    #[prost(uint64, optional, tag = "3")]
+    pub later: Option<u64>,
+}
+
+/// Why a rewind is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Obstacle {
+    /// [`Refusal::InstanceNotFound`].
+    NotFound = 0,
+    /// [`Refusal::NotFailed`].
+    NotFailed = 1,
+    /// [`Refusal::HistoryTooLarge`].
+    TooLarge = 2,
+    /// [`Refusal::UsedEntities`].
+    UsedEntities = 3,
+    /// The history is shorter, or has no turn.
+    NoSuchEvent = 4,
+    /// The point refers to a history that has been replaced.
+    OtherExecution = 5,
+    /// The point is between a lock request and its last unlock.
+    CriticalSection = 6,
+    /// An entity call before the point has no reply.
+    OpenCall = 7,
+}
+
+impl From<Obstacle> for Blocked {
+    fn from(obstacle: Obstacle) -> Self {
+        Self { obstacle: obstacle.into(), earlier: None, later: None }
+    }
+}
+
+impl From<Blocked> for Refusal {
+    fn from(blocked: Blocked) -> Self {
+        match blocked.obstacle() {
+            Obstacle::NotFound => Self::InstanceNotFound,
+            Obstacle::NotFailed => Self::NotFailed,
+            Obstacle::TooLarge => Self::HistoryTooLarge,
+            Obstacle::UsedEntities => Self::UsedEntities,
+            Obstacle::NoSuchEvent
+            | Obstacle::OtherExecution
+            | Obstacle::CriticalSection
+            | Obstacle::OpenCall => Self::InvalidResetPoint,
+        }
+    }
+}
+
+/// Plans the command as `apply` would.
+pub fn preview(rows: &WorkingSet, command: &Rewind) -> Result<Preview, Needs> {
+    let refused = |blocked| Ok(Preview { blocked: Some(blocked), ..Preview::default() });
+    let mut state = State::begin(rows, LogId::default(), Timestamp::ZERO)?;
+    state.edition = RESET_SINCE;
+    let Some(instance) = state.instance_named(&command.instance)? else {
+        return refused(Blocked::from(Obstacle::NotFound));
+    };
+    let plan = match Plan::new(&state, &instance, command)? {
+        Ok(plan) => plan,
+        Err(blocked) => return refused(blocked),
+    };
+    let history = state.whole_history(&instance)?;
+    let mut listed: Vec<_> =
+        plan.fates.iter().filter_map(|(at, fate)| Some((*at, *fate, &history.get(*at)?.1))).collect();
+    // A deadline beside the failed step is set again, which retries nothing.
+    let retries = listed.iter().any(|(_, fate, event)| {
+        *fate <= Fate::Continues && !matches!(event.kind, Some(EventKind::TimerCreated(_)))
+    });
+    let omitted = listed.len().saturating_sub(STEPS_MAX) as u64;
+    listed.sort_by_key(|(_, fate, _)| *fate);
+    listed.truncate(STEPS_MAX);
+    listed.sort_by_key(|(at, ..)| *at);
+    let steps = listed.into_iter().map(|(at, fate, event)| {
+        let (kind, name, target) = describe(event);
+        Step {
+            event: at as u64 + 1,
+            fate: fate.into(),
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            target: target.cloned(),
+        }
+    });
+    let row = &instance.row;
+    Ok(Preview {
+        blocked: None,
+        execution: row.execution.as_str().to_owned(),
+        steps: steps.collect(),
+        omitted,
+        notified_parent: row.parent.as_ref().filter(|_| instance.is_ended()).map(|it| it.instance.clone()),
+        unlocked: row
+            .section
+            .as_ref()
+            .filter(|it| it.granted)
+            .map(|it| it.entities.clone())
+            .unwrap_or_default(),
+        only_replays: !retries && command.to.is_none(),
+    })
+}
+
+/// The kind, name and target of an action or external event.
+pub(super) fn describe(event: &HistoryEvent) -> (&'static str, &str, Option<&String>) {
+    match &event.kind {
+        Some(EventKind::TaskScheduled(it)) => ("activity", &it.name, None),
+        Some(EventKind::SubOrchestrationInstanceCreated(it)) => {
+            ("sub-orchestration", &it.name, Some(&it.instance_id))
+        }
+        Some(EventKind::TimerCreated(_)) => ("timer", "", None),
+        Some(EventKind::EventRaised(it)) => ("event", &it.name, None),
+        Some(EventKind::EventSent(it)) => ("sent-event", &it.name, Some(&it.instance_id)),
+        Some(EventKind::EntityOperationCalled(it)) => {
+            ("entity-call", &it.operation, it.target_instance_id.as_ref())
+        }
+        Some(EventKind::EntityOperationSignaled(it)) => {
+            ("entity-signal", &it.operation, it.target_instance_id.as_ref())
+        }
+        Some(EventKind::EntityLockRequested(_)) => ("lock", "", None),
+        Some(EventKind::EntityUnlockSent(it)) => ("unlock", "", it.target_instance_id.as_ref()),
+        _ => ("", "", None),
+    }
+}

@@ -1,0 +1,140 @@
+//! Plans a reset: the history is cut before an event, and replay schedules the discarded steps again.
+//!
+//! Steps before the cut keep their results, even those that arrived later. These results and all later external events
+//! are delivered again in their original order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::causes::stems_from_non_determinism;
+use super::final_timers::FinalTimers;
+use super::plan::Plan;
+use super::preview::{Blocked, Fate, Obstacle};
+use super::unfail::{History, Name, Reading, Role, failure, is_action, read, role};
+use crate::event::{EventKind, HistoryEvent};
+use crate::id::EntityId;
+use crate::mutants;
+use crate::partition::command::{ChildRewind, RESET_SINCE};
+use crate::partition::state::children::ChildRow;
+use crate::partition::state::history::Audience;
+use crate::partition::state::instances::Instance;
+use crate::partition::state::status::Status;
+
+/// `point` is a position in the history `events`.
+pub(super) fn plan(
+    instance: &Instance,
+    mut events: History,
+    inbox: Vec<HistoryEvent>,
+    children: &[ChildRow],
+    point: usize,
+) -> Result<Plan, Blocked> {
+    let recorded = events.len();
+    events.extend(inbox.into_iter().map(|event| (Audience::All, event)));
+    let reading = read(&events, children, FinalTimers::default(), RESET_SINCE);
+    if point >= recorded || reading.turns.is_empty() {
+        return Err(Obstacle::NoSuchEvent.into());
+    }
+    let point =
+        reading.steps.iter().find(|step| step.answered == Some(point)).map_or(point, |step| step.asked);
+    check_point(&events, recorded, &reading, point)?;
+    // A turn that keeps no action runs again at the current time, so that its timers are not overdue.
+    let turn = reading.turns.get(reading.turn_of(point)).copied().unwrap_or(point);
+    let keeps_action = events.iter().take(point).skip(turn).any(|(_, event)| is_action(event));
+    let cut = if keeps_action { point } else { turn };
+    let was_terminated = matches!(instance.status(), Status::Terminating(_) | Status::Terminated(_));
+    let mut plan = Plan {
+        child_mode: if was_terminated { ChildRewind::Resume } else { ChildRewind::Await },
+        first_discarded_child: reading.steps.iter().filter(|it| it.asked >= cut).find_map(|it| it.child),
+        ..Plan::default()
+    };
+    let (mut results, mut never_created) = (BTreeSet::new(), BTreeSet::new());
+    for step in reading.steps.iter().filter(|step| step.asked < cut) {
+        let Some((_, request)) = events.get(step.asked) else { continue };
+        let failed = step.answered.and_then(|at| failure(&events.get(at)?.1));
+        match (step.answered, step.child, role(request)) {
+            (Some(at), Some(child), _) if at >= cut && stems_from_non_determinism(failed) => {
+                plan.await_child(child, &events, step.asked);
+            }
+            (Some(at), ..) => {
+                results.insert(at);
+                plan.fates.extend(failed.map(|_| (step.asked, Fate::StaysFailed)));
+            }
+            (None, Some(child), _) => plan.await_child(child, &events, step.asked),
+            (None, None, Role::Request(Name::Child(_))) => {
+                never_created.insert(step.asked);
+            }
+            (None, None, role) => {
+                let was_abandoned = instance.is_ended() && matches!(role, Role::Request(Name::Activity(_)));
+                plan.fates.insert(step.asked, if was_abandoned { Fate::RunsAgain } else { Fate::Continues });
+                plan.open.push(request.clone());
+            }
+        }
+    }
+    let echoes = echoes(&events, cut, instance.id.as_str());
+    for (at, (audience, event)) in events.into_iter().enumerate() {
+        match &event.kind {
+            Some(EventKind::ExecutionCompleted(_) | EventKind::ExecutionTerminated(_)) => {}
+            _ if never_created.contains(&at) || echoes.contains(&at) => {}
+            _ if at < cut || audience == Audience::People => plan.keep(at, (audience, event)),
+            Some(EventKind::EventRaised(_)) if !mutants::active(mutants::RESET_DROPS_EVENTS) => {
+                plan.deliver(at, event)
+            }
+            Some(EventKind::ExecutionStarted(_)) => plan.inbox.push(event),
+            _ if results.contains(&at) => plan.inbox.push(event),
+            _ => plan.fates.extend(is_action(&event).then_some((at, Fate::RunsAgain))),
+        }
+        plan.begins_new_turn |= !keeps_action && at == cut + 1 && !plan.inbox.is_empty();
+    }
+    Ok(plan)
+}
+
+/// The positions of events that discarded steps sent to their own instance, and will send again.
+fn echoes(events: &History, cut: usize, instance: &str) -> BTreeSet<usize> {
+    let (mut sent, mut found) = (BTreeMap::new(), BTreeSet::new());
+    for (at, (_, event)) in events.iter().enumerate().skip(cut) {
+        if let Some(EventKind::EventSent(it)) = &event.kind
+            && it.instance_id == instance
+        {
+            *sent.entry((&it.name, &it.input)).or_insert(0_usize) += 1;
+        } else if let Some(EventKind::EventRaised(it)) = &event.kind
+            && let Some(count) = sent.get_mut(&(&it.name, &it.input)).filter(|count| **count > 0)
+        {
+            *count -= 1;
+            found.insert(at);
+        }
+    }
+    found
+}
+
+/// Locks and entity replies are addressed to the old execution, so the kept part may wait for neither.
+fn check_point(events: &History, recorded: usize, reading: &Reading, point: usize) -> Result<(), Blocked> {
+    let role_at = |at: usize| events.get(at).map(|(_, event)| role(event));
+    let mut open = reading.steps.iter().filter(|step| step.answered.is_none()).map(|step| step.asked);
+    let call =
+        open.find(|at| matches!(role_at(*at), Some(Role::Request(Name::Call(_))))).unwrap_or(usize::MAX);
+    let (mut locks, mut valid) = (0_usize, BTreeSet::new());
+    let mut obstacle = Obstacle::OpenCall;
+    for (at, (_, event)) in events.iter().enumerate().take(recorded) {
+        if locks == 0 && at <= call && !matches!(role(event), Role::Succeeds(_) | Role::Fails(..)) {
+            valid.insert(at);
+        } else if locks > 0 && at == point {
+            obstacle = Obstacle::CriticalSection;
+        }
+        if let Some(EventKind::EntityLockRequested(request)) = &event.kind {
+            locks = request
+                .lock_set
+                .iter()
+                .filter_map(|id| EntityId::parse(id).ok())
+                .collect::<BTreeSet<_>>()
+                .len();
+        } else if let Some(EventKind::EntityUnlockSent(_)) = &event.kind {
+            locks = locks.saturating_sub(1);
+        }
+    }
+    if valid.contains(&point) {
+        return Ok(());
+    }
+    let number = |at: &usize| *at as u64 + 1;
+    let (earlier, later) =
+        (valid.range(..point).next_back().map(number), valid.range(point..).next().map(number));
+    Err(Blocked { obstacle: obstacle.into(), earlier, later })
+}

@@ -1,0 +1,162 @@
+//! The handler that rewinds or resets an instance, and explains the plan.
+
+use api::{Reason, RewindPlan, RewindQuery, RewindStep, Rewound, SCHEMA};
+use axum::Json as JsonBody;
+use axum::extract::State;
+use engine::id::InstanceId;
+use engine::partition::command::{Command, RESET_SINCE, ResetPoint, Rewind};
+use engine::partition::effect::{Refusal, Reply};
+use engine::partition::rewind_preview::{Blocked, Fate, Obstacle, Preview};
+use node::{Hub, HubError};
+use partition::query;
+use runtime::auth::{Action, Resource};
+use runtime::observe::codes;
+
+#[cfg(test)]
+use super::actions::Idempotency;
+use super::actions::{parse_reason, refused};
+use crate::App;
+use crate::extract::{IdempotencyKey, InstancePath, OptionalJson, Params};
+use crate::permits::Need;
+use crate::problem::Problem;
+use crate::route_table::{Route, declare_routes, route};
+
+pub(super) fn routes() -> Vec<Route> {
+    declare_routes! {
+        rewind => Need::Hub(Action::Write),
+    }
+}
+
+/// Retries the failed steps of a failed instance, or resets an instance to a step.
+///
+/// Without `to`, completed steps and handled failures do not run again.
+#[route(
+    post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind",
+    tag = "instances", operation_id = "rewindInstance",
+    params(("hub" = String, Path), ("id" = String, Path), RewindQuery, Idempotency),
+    request_body = Option<Reason>,
+    responses((status = 200, body = Rewound))
+)]
+async fn rewind(
+    State(app): State<App>,
+    path: InstancePath,
+    Params(query): Params<RewindQuery>,
+    repeat: IdempotencyKey,
+    OptionalJson(body): OptionalJson<Option<Reason>>,
+) -> Result<JsonBody<Rewound>, Problem> {
+    app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
+    let RewindQuery { all_failures, to, execution, dry_run } = query;
+    if (to.is_some() && all_failures) || (to.is_none() && execution.is_some()) {
+        return Err(Problem::new(
+            &codes::PARAMETER_INVALID,
+            "`execution` requires `to`, and `all_failures` excludes it",
+        ));
+    }
+    let (id, is_dry) = (path.id, dry_run == Some(true));
+    let mut command = Rewind {
+        instance: id.as_str().to_owned(),
+        request: repeat.request,
+        reason: parse_reason(body)?.or_else(|| to.map(|event| format!("reset to event {event}"))),
+        all_failures,
+        to: to.map(|event| ResetPoint { event, execution: execution.unwrap_or_default() }),
+    };
+    let hub = app.hub(&path.hub).await?;
+    if (is_dry || to.is_some()) && !app.node()?.catalog().has_edition(RESET_SINCE).await? {
+        return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
+    }
+    let preview = preview(&app, &hub, &id, &command).await?;
+    if let (Some(to), Some(preview)) = (&mut command.to, &preview)
+        && to.execution.is_empty()
+    {
+        to.execution.clone_from(&preview.execution);
+    }
+    let blocked = preview.as_ref().and_then(|it| it.blocked);
+    // A blocked request is still sent, because it may be the retry of one that succeeded.
+    let reply = if is_dry {
+        blocked.map_or(Reply::Unchanged, |it| Reply::Refused(it.into()))
+    } else {
+        app.api.ask(path.hub, id.clone(), Command::Rewind(command)).await?
+    };
+    if let Reply::Refused(refusal) = reply {
+        let blocked = blocked.filter(|it| Refusal::from(*it) == refusal);
+        return Err(blocked.map_or_else(|| refused(refusal, &id), |it| explain(it, &id)));
+    }
+    let plan = preview.filter(|_| blocked.is_none()).map(|it| plan(it, to.is_some()));
+    Ok(JsonBody(Rewound { schema: SCHEMA, id: id.to_string(), changed: reply == Reply::Done, plan }))
+}
+
+/// `None` while older nodes are running.
+pub(super) async fn preview(
+    app: &App,
+    hub: &Hub,
+    id: &InstanceId,
+    command: &Rewind,
+) -> Result<Option<Preview>, Problem> {
+    if app.node()?.gateway().agreed().edition() < RESET_SINCE {
+        return Ok(None);
+    }
+    Ok(Some(
+        hub.query(id.partition(hub.partitions()), query::RewindPreview(Box::new(command.clone()))).await?,
+    ))
+}
+
+fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
+    let cause = match blocked.obstacle() {
+        Obstacle::NotFound | Obstacle::NotFailed | Obstacle::TooLarge | Obstacle::UsedEntities => {
+            return refused(blocked.into(), id);
+        }
+        Obstacle::NoSuchEvent => "its history has no such event, or no turn yet",
+        Obstacle::OtherExecution => "it has a new execution with other event numbers",
+        Obstacle::CriticalSection => "the event is inside a critical section",
+        Obstacle::OpenCall => "an earlier entity call has no reply",
+    };
+    let mut detail = format!("cannot reset instance {:?}: {cause}", id.as_str());
+    detail.extend(blocked.earlier.map(|event| format!("; the nearest valid event is {event} before it")));
+    detail.extend(blocked.later.map(|event| format!(", or {event} after it")));
+    Problem::new(&codes::RESET_POINT_INVALID, detail)
+}
+
+fn plan(preview: Preview, is_reset: bool) -> RewindPlan {
+    let Preview { execution, steps, omitted, notified_parent, unlocked, only_replays, .. } = preview;
+    let repeats =
+        |kind: &str| steps.iter().any(|it| it.fate() == Fate::RunsAgain && it.kind.starts_with(kind));
+    let kept = steps.iter().rfind(|it| only_replays && it.fate() == Fate::StaysFailed);
+    let warnings = [
+        only_replays.then(|| {
+            "No step runs again, so this changes nothing unless the code has been fixed or rolled back."
+                .to_owned()
+        }),
+        kept.map(|it| {
+            format!(
+                "The failure of {:?} counts as handled. To run it again, reset with `--to {}`.",
+                it.name, it.event
+            )
+        }),
+        repeats("entity").then(|| "Entity operations are not undone, so they take effect twice.".to_owned()),
+        (is_reset && repeats("sub-orchestration")).then(|| {
+            "Sub-orchestrations that run again are terminated, and start from their beginning.".to_owned()
+        }),
+        (!unlocked.is_empty()).then(|| {
+            format!("Its unfinished critical section is abandoned, which unlocks {}.", unlocked.join(", "))
+        }),
+        notified_parent
+            .map(|it| format!("Its parent {it:?} keeps the previous outcome unless it is rewound too.")),
+        (omitted > 0).then(|| format!("{omitted} more steps are not listed.")),
+    ];
+    let steps = steps.into_iter().map(|step| {
+        let effect = match step.fate() {
+            Fate::RunsAgain => "runs again",
+            Fate::Continues => "continues",
+            Fate::Delivered => "delivered again",
+            Fate::StaysFailed => "stays failed",
+        };
+        RewindStep {
+            event: step.event,
+            kind: step.kind,
+            name: step.name,
+            target: step.target,
+            effect: effect.to_owned(),
+        }
+    });
+    RewindPlan { execution, steps: steps.collect(), warnings: warnings.into_iter().flatten().collect() }
+}
