@@ -80,6 +80,19 @@ async function raiseAnEvent() {
   assert.equal((await show("order-1")).output, "box 7");
 }
 
+async function resetFromTheTimeline() {
+  const before = await show("order-1");
+  await page.locator(".timeline tr", { hasText: "charge" }).getByRole("link", { name: "Reset" }).click();
+  await see(/charge.*Runs again/, "tr");
+  await see(/packed.*Delivered again/, "tr");
+  await checkAccessibility();
+  await press("Reset to this step");
+  await status("Completed");
+  const after = await show("order-1");
+  assert.notEqual(after.execution, before.execution);
+  assert.equal(after.output, "box 7");
+}
+
 async function manageAnInstanceNamedDotDot() {
   await page.goto("instances");
   await act("Start instance", { "Orchestration name": "order", "Instance ID": ".." });
@@ -242,6 +255,7 @@ await run(
   findAFailedOrderAndRewindIt,
   handOver,
   raiseAnEvent,
+  resetFromTheTimeline,
   manageAnInstanceNamedDotDot,
   markupStaysTextAndLargeValuesDownload,
   aBulkActionSparesLaterInstances,

@@ -40,6 +40,7 @@ mod program;
 mod python;
 mod recovery;
 mod released;
+mod rewind;
 mod rolling;
 mod rust;
 mod samples;

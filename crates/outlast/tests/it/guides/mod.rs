@@ -2,6 +2,7 @@
 //!
 //! Commands and programs come from the pages. The tests add only the steps given in prose: kills and waits.
 
+mod changing_code;
 mod getting_started;
 mod multi_site;
 mod page;

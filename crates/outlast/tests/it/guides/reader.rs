@@ -96,6 +96,14 @@ impl Reader {
         self.servers.remove(data).expect("the server is running").kill();
     }
 
+    /// Presses Enter in every worker's terminal.
+    pub(super) fn stop_workers(&mut self) {
+        for mut worker in self.workers.drain(..) {
+            worker.write_line("");
+            worker.succeeded();
+        }
+    }
+
     fn serve(&mut self, data: &str, line: &str) {
         let program = self.shell(&format!("exec env {line}"));
         self.servers.insert(data.to_owned(), Server::ready(&self.scratch.join(data), program));
