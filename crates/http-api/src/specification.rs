@@ -59,11 +59,17 @@ async fn apply(
         // A different ID may name a plan that was already applied. The catalog confirms that or rejects it.
         let (version, mut steps) =
             if given == name { (layout.cluster_settings.version, steps) } else { (u64::MAX, Vec::new()) };
-        backup::probe_locations(&app, &mut steps).await?;
+        let locations = backup::probe_locations(&app, &mut steps).await?;
         let by = app.caller()?.name().to_owned();
         let steps = audited_commands(&by, &given, steps);
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
-        match Box::pin(app.node()?.apply_plan(plan)).await? {
+        let reply = Box::pin(app.node()?.apply_plan(plan)).await;
+        if !matches!(reply, Ok(Reply::Refused(_))) {
+            for location in &locations {
+                app.backup()?.stores().activate_backup(location).await;
+            }
+        }
+        match reply? {
             Reply::Refused(refusal) => {
                 let detail = format!("nothing was changed: {refusal}");
                 return Err(Problem::new(barred(refusal), detail));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::backup::BACKUP_SINCE;
+use engine::catalog::backup::SetBackup;
 use engine::catalog::{Command, Lock, NodeState, NodeView, RemoveNode};
 use futures_util::future::BoxFuture;
 use node::Node;
@@ -62,8 +63,8 @@ impl Job for EnableBackup {
 
 async fn set_default_backup(stores: &ObjectStores, url: &str) -> Result<(), OperationError> {
     if stores.node().catalog().backups().await?.default.is_none() {
-        let command =
-            stores.prepare_enable("", url, stores.node().config().bootstrap.backup_keep_days).await?;
+        let keep_days = stores.node().config().bootstrap.backup_keep_days;
+        let command = SetBackup { url: url.to_owned(), keep_days, ..SetBackup::default() };
         set_backup(stores, command, ACTOR).await?;
     }
     Ok(())

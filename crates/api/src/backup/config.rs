@@ -69,6 +69,9 @@ pub struct BackupChange {
     pub after: Option<BackupLocation>,
     /// Existing task hubs that receive the new default, because they were never configured.
     pub inherited_by: Vec<String>,
+    /// Risks of the new location.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// False for a dry run.
     pub applied: bool,
 }
@@ -167,7 +170,7 @@ pub struct BackupArchive {
     pub ranges: Vec<TimeRange>,
     /// The intervals between them, excluding both ends.
     pub gaps: Vec<TimeRange>,
-    /// Why the ranges cannot be read.
+    /// An object that is missing or corrupt. The ranges leave out the times that need it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<Warning>,
 }

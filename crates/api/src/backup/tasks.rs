@@ -21,9 +21,13 @@ operations! {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct CreateBackupQuery {
     /// Also upload a new snapshot of every partition.
     pub snapshot: bool,
+    /// Declare the earlier store lost, and continue in whatever is at the hub's backup URL now.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub new_store: bool,
 }
 
 /// Selects a restore point. `from` and `archive` require the recovery-admin role for all hubs.

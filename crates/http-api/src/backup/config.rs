@@ -9,7 +9,7 @@ use node::HubError;
 use node::catalog::layout::Layout;
 use operations::admin::lookup::find_hub;
 use operations::admin::planner::Step;
-use operations::backup::Location;
+use operations::backup::{Location, PreparedBackup};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -79,17 +79,18 @@ async fn change(
         Some(view) => setting_of(view),
         None => app.node()?.catalog().backups().await?.default,
     };
-    let mut command = command(hub.as_deref().unwrap_or_default(), spec, current.as_ref())?;
+    let command = command(hub.as_deref().unwrap_or_default(), spec, current.as_ref())?;
     check_persisted(&command, find_hub(&layout, &command.hub).is_ok_and(|it| it.volatile))?;
     let (before, after) = (current.as_ref().and_then(location), location(&command));
+    let (url, mut warnings) = (command.url.clone(), Vec::new());
     if !dry_run {
-        probe(app, &mut command).await?;
         operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?;
+        warnings.extend(service.stores().location_warning(&url).await);
     }
     let inherits =
         |view: &&HubView| hub.is_none() && after.is_some() && !view.volatile && setting_of(view).is_none();
     let inherited_by = layout.hubs.iter().filter(inherits).map(|view| view.name.clone()).collect();
-    Ok(BackupChange { schema: SCHEMA, hub, before, after, inherited_by, applied: !dry_run })
+    Ok(BackupChange { schema: SCHEMA, hub, before, after, inherited_by, warnings, applied: !dry_run })
 }
 
 pub(super) fn location(setting: &SetBackup) -> Option<BackupLocation> {
@@ -119,14 +120,6 @@ fn check_persisted(command: &SetBackup, is_volatile: bool) -> Result<(), Problem
     if is_volatile && !command.url.is_empty() {
         let detail = format!("task hub {:?} is volatile, so it cannot be backed up", command.hub);
         return Err(Problem::new(&codes::VOLATILE_HUB_NOT_BACKED_UP, detail));
-    }
-    Ok(())
-}
-
-async fn probe(app: &App, command: &mut SetBackup) -> Result<(), Problem> {
-    if !command.url.is_empty() {
-        *command =
-            app.backup()?.stores().prepare_enable(&command.hub, &command.url, command.keep_days).await?;
     }
     Ok(())
 }
@@ -177,16 +170,19 @@ fn step(hub: &str, spec: &BackupSpec, current: Option<&SetBackup>) -> Result<Opt
 }
 
 /// Authorizes the backup steps of a plan that is about to be applied, and probes their stores.
-pub(crate) async fn probe_locations(app: &App, steps: &mut [Step]) -> Result<(), Problem> {
+pub(crate) async fn probe_locations(app: &App, steps: &mut [Step]) -> Result<Vec<PreparedBackup>, Problem> {
+    let mut locations = Vec::new();
     for (_, commands) in steps {
         for command in commands {
             if let Command::SetBackup(set) = command {
                 app.allow(Action::Recover, Resource::Node)?;
-                probe(app, set).await?;
+                let prepared = app.backup()?.stores().prepare_backup(set.clone()).await?;
+                set.clone_from(&prepared.command);
+                locations.push(prepared);
             }
         }
     }
-    Ok(())
+    Ok(locations)
 }
 
 #[cfg(test)]

@@ -98,10 +98,13 @@ async fn create(
     Params(query): Params<CreateBackupQuery>,
 ) -> Started {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
-    let config = app.node()?.current_hub(&hub).await?.0.backup;
+    let (view, _) = app.node()?.current_hub(&hub).await?;
     tasks::start(&app, |service, _| async move {
+        if query.new_store {
+            service.stores().adopt_new_store(&view).await?;
+        }
         let cut = service.create(&hub, Barrier { snapshot: query.snapshot }).await?;
-        let point = report::cut(&hub, &config.url, &config.archive, &cut);
+        let point = report::cut(&hub, &view.backup.url, &view.backup.archive, &cut);
         Ok(BackupTaskResult { point: Some(point), ..BackupTaskResult::default() })
     })
 }
@@ -116,7 +119,8 @@ fn staged_selector(app: &App, hub: &str, source: &BackupSource) -> Result<Select
 
 /// Starts a task that verifies a restore point.
 ///
-/// It restores the point into scratch files and checks checksums, state digests and message cursors.
+/// It restores the point into scratch files and checks checksums, state digests and message cursors. Without a
+/// time, it also reads every object that another restore point needs.
 #[route(
     post, path = "/api/v1/hubs/{hub}/backup/verify",
     tag = "backup", operation_id = "verifyBackup",

@@ -345,11 +345,8 @@ pub(super) async fn open_sources<'a>(
     point: &'a RestorePoint,
     meter: &'a Meter,
 ) -> Result<Vec<(PartitionId, Source<'a>)>, OperationError> {
-    let mut sources = Vec::new();
-    for (partition, at) in (0..).zip(&point.cut.points) {
-        sources.push((PartitionId(partition), Source::open(&point.archive, partition, *at, meter).await?));
-    }
-    Ok(sources)
+    let sources = Source::open_all(&point.archive, &point.cut.points, meter).await?;
+    Ok((0..).map(PartitionId).zip(sources).collect())
 }
 
 impl BackupService {

@@ -1,24 +1,27 @@
-//! Enables and disables backup, reports its status, and waits until a hub is restorable.
+//! Reports the status of a backup, and waits until a hub is restorable.
 
 use std::collections::BTreeSet;
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use archive::chain::{self, Chain};
 use archive::{Cut, Error, Timeline};
-use engine::catalog::backup::{KEEP_DAYS_MAX, SetBackup};
-use engine::catalog::{Command, HubView};
+use engine::catalog::HubView;
 use engine::partition::maintenance::{Barrier, Operation};
-use futures_util::future::{BoxFuture, join_all};
-use node::catalog::access::audited;
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 use node::{Hub, Node};
 use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;
 use runtime::observe::codes::{self, Code};
 
-use super::{BackupService, Location, ObjectStores, archiver, require_edition};
+use super::repair::StoreIdentity;
+use super::{BackupService, archiver};
 
 const BARRIER_POLL: Duration = Duration::from_millis(100);
 /// How long a status request waits for a partition's leader.
 const STATUS_WAIT: Duration = Duration::from_secs(3);
+/// Status matters most while the store is down, so it waits only briefly for it.
+pub(super) const STORE_WAIT: Duration = Duration::from_secs(2);
 
 /// A hub's backup as its partition leaders report it. It needs no access to the store.
 #[derive(Debug)]
@@ -33,70 +36,6 @@ pub struct HubBackup {
     pub freezes: BTreeSet<String>,
     /// What an operator must fix, and its cause.
     pub problem: Option<(&'static Code, String)>,
-}
-
-impl ObjectStores {
-    /// Validates a location, probes it, and builds the catalog command. An empty `hub` means the cluster default.
-    pub fn prepare_enable<'a>(
-        &'a self,
-        hub: &'a str,
-        url: &'a str,
-        keep_days: u32,
-    ) -> BoxFuture<'a, Result<SetBackup, OperationError>> {
-        Box::pin(async move {
-            require_edition(&self.node).await?;
-            let (location, platform) = (url.parse::<Location>()?, self.node.platform());
-            if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
-                return Err(OperationError::Location(format!(
-                    "the retention period must be 1 to {KEEP_DAYS_MAX} days"
-                )));
-            }
-            self.check_not_rehearsed(location.url()).await?;
-            let bucket = self.bucket(location.url())?;
-            if let Some(directory) = location.directory()
-                && std::path::absolute(&self.node.config().node.data_dir)
-                    .is_ok_and(|data| directory.starts_with(data))
-            {
-                return Err(OperationError::Location(
-                    "a backup inside the data directory would be lost with it".to_owned(),
-                ));
-            }
-            let connection = self.client(location.url())?;
-            connection.check_settings()?;
-            // A location that is in use and looks new is not mounted.
-            if self.hubs_backed_up_to(location.url()).await?.is_empty() {
-                connection.initialize().await?;
-            }
-            Box::pin(self.check_store(location.url())).await?;
-            bucket.probe(platform.entropy.next_u64()).await?;
-            connection.current_key().await?;
-            Ok(SetBackup {
-                hub: hub.to_owned(),
-                url: location.url().to_owned(),
-                keep_days,
-                nonce: self.nonce(),
-            })
-        })
-    }
-}
-
-/// Commits a command from [`ObjectStores::prepare_enable`], or one with an empty URL, which disables backup.
-pub fn set_backup<'a>(
-    stores: &'a ObjectStores,
-    command: SetBackup,
-    by: &'a str,
-) -> BoxFuture<'a, Result<(), OperationError>> {
-    Box::pin(async move {
-        let hub = command.hub.clone();
-        let command = Command::SetBackup(SetBackup { nonce: stores.nonce(), ..command });
-        stores.node.catalog().change_hub(&hub, audited(by, command)).await?;
-        if !hub.is_empty()
-            && let Err(why) = stores.publish_hub(&hub).await
-        {
-            tracing::debug!(hub, %why, "the catalog leader will configure the partitions");
-        }
-        Ok(())
-    })
 }
 
 /// The current RPO, freezes and problems of a hub.
@@ -122,11 +61,53 @@ pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBack
             None => Some((&codes::UNAVAILABLE, format!("partition {partition} has no leader"))),
         });
         let problem = problems.max_by_key(|(code, _)| code.weight == codes::Weight::Error);
+        // An idle hub has nothing to upload, but that does not make its failing store restorable.
+        let is_failing = partitions.iter().flatten().any(|it| !it.state.progress.error.is_empty());
+        let rpo = rpo.filter(|rpo| !(is_failing && rpo.is_zero()));
         Ok(HubBackup { view, partitions, rpo, freezes, problem })
     })
 }
 
 impl BackupService {
+    /// The [`status`], checked against the store. If that is too slow, the leaders' own last checks stand.
+    pub(super) async fn confirmed_status(&self, name: &str) -> Result<HubBackup, OperationError> {
+        let (mut status, now) = (status(&self.node, name).await?, self.node.platform().clock.monotonic());
+        let confirmed = || self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
+        confirmed().retain(|_, until| now < *until);
+        let archive = status.view.backup.archive.clone();
+        if status.rpo.is_none() || confirmed().contains_key(&archive) {
+            return Ok(status);
+        }
+        let checked = tokio::time::timeout(STORE_WAIT, Box::pin(self.check_chains(&status))).await;
+        match checked {
+            Ok(Ok(Chain::Unbroken)) | Err(_) => {
+                confirmed().insert(archive, now + self.node.config().backup.interval);
+            }
+            Ok(Ok(Chain::Unknown)) if status.problem.is_some() => {}
+            Ok(Ok(Chain::Unknown)) => status.rpo = None,
+            Ok(Err(error)) => {
+                let is_lost = error.code() == &codes::BACKUP_DAMAGED;
+                status.rpo = status.rpo.filter(|rpo| !is_lost && !rpo.is_zero());
+                status.problem.get_or_insert((error.code(), error.to_string()));
+            }
+        }
+        Ok(status)
+    }
+
+    async fn check_chains(&self, status: &HubBackup) -> Result<Chain, OperationError> {
+        let archive = self.stores.archive_of(&status.view)?;
+        archive.bucket.open(&archive.id).await?;
+        let checks: Vec<_> = (0..)
+            .zip(status.partitions.iter().flatten())
+            .map(|(partition, it)| chain::check(&archive, partition, &it.state.progress))
+            .collect();
+        Ok(if try_join_all(checks).await?.contains(&Chain::Unknown) {
+            Chain::Unknown
+        } else {
+            Chain::Unbroken
+        })
+    }
+
     /// Returns once everything acknowledged before the call is restorable from the store alone.
     pub fn create<'a>(
         &'a self,
@@ -136,6 +117,14 @@ impl BackupService {
         Box::pin(async move {
             let (view, hub) = self.node.current_hub(name).await?;
             let archive = self.stores.archive_of(&view)?;
+            self.stores.repair_descriptor(&view, StoreIdentity::Observed).await.map_err(
+                |error| match error {
+                    OperationError::Archive(Error::Unavailable(why)) => {
+                        Error::Unavailable(name_hub(&why, name)).into()
+                    }
+                    other => other,
+                },
+            )?;
             if !self.stores.publish_hub(name).await? {
                 return Err(OperationError::RestoreRefused(format!(
                     "backup of {name:?} starts when it is thawed: run `outlast hub thaw {name}`"
@@ -155,6 +144,11 @@ impl BackupService {
             }
         })
     }
+}
+
+/// Completes the remedy in a store's error, which does not know the hub.
+pub(super) fn name_hub(error: &str, hub: &str) -> String {
+    error.replace("backup create HUB ", &format!("backup create {hub} "))
 }
 
 /// Commits a barrier in every partition and waits until each is archived with a snapshot. Returns their indexes.

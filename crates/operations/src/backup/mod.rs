@@ -1,7 +1,7 @@
 //! Continuous backup and restore on a running node.
 //!
 //! Partition leaders upload their logs (`archiver`). The catalog leader configures partitions and uploads definitions
-//! (`coordinator`), and verifies and prunes archives (`verify`). One node stages each restore (`restore`). Formats, cuts
+//! (`coordinator`), and verifies and prunes archives (`verifier`). One node stages each restore (`restore`). Formats, cuts
 //! and replay are in the `archive` crate, and the steps of uploads and restores in `procedures`.
 
 mod archiver;
@@ -16,18 +16,24 @@ mod instance;
 mod key_check;
 mod link;
 mod manage;
+mod mounts;
 mod object_stores;
 mod preview;
 mod publish;
+mod repair;
 mod replay;
 pub mod report;
 pub mod restore;
+mod setup;
 mod sources;
 mod store;
 mod tasks;
+mod verifier;
 mod verify;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 pub use archive::stage::Meter;
 use control::Layout;
@@ -46,10 +52,11 @@ pub use freeze::Thaw;
 pub use history::{Blocker, HubHistory};
 pub(crate) use host::JobHost;
 pub use instance::InstanceRequest;
-pub use manage::{HubBackup, set_backup, status};
+pub use manage::{HubBackup, status};
 pub use object_stores::ObjectStores;
 pub(crate) use publish::awaits_takeover;
 pub use replay::Replay;
+pub use setup::{PreparedBackup, set_backup};
 pub use sources::{RestorePoint, Scratch, Selector};
 pub use store::Location;
 pub use tasks::{TaskInfo, TaskOutput, Tasks};
@@ -68,6 +75,8 @@ pub struct BackupService {
     links: link::LinkRuntime,
     /// Changes when a verification on this node has ended.
     verifications: watch::Sender<()>,
+    /// By archive id: the monotonic time until which a status request need not check the store again.
+    confirmed: Mutex<BTreeMap<String, Duration>>,
 }
 
 impl BackupService {
@@ -82,6 +91,7 @@ impl BackupService {
             links: link::LinkRuntime::default(),
             snapshots: Semaphore::new(TRANSFERS_MAX),
             verifications: watch::Sender::default(),
+            confirmed: Mutex::default(),
         })
     }
 
@@ -134,7 +144,8 @@ pub fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: String) 
     });
     coordinator::spawn(service, tasks);
     history::spawn(service, tasks);
-    verify::spawn(service, tasks);
+    verifier::spawn(service, tasks);
+    repair::spawn(service, tasks);
     key_check::spawn(service, tasks);
     restore::spawn(service, tasks);
     link::spawn(service, tasks, listens);

@@ -13,10 +13,8 @@ use futures_util::future::BoxFuture;
 use procedures::OperationError;
 use runtime::observe::codes::{self, Code};
 
+use super::manage::{STORE_WAIT, name_hub};
 use super::{BackupService, RestorePoint, Selector};
-
-/// Status matters most while the store is down, so it waits only briefly for the verification record.
-const VERIFICATION_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) fn warning(code: &Code, detail: String) -> Warning {
     Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
@@ -89,7 +87,7 @@ impl BackupService {
     /// Reports a hub that cannot be read as a problem, so that it does not hide the others.
     pub fn report_status<'a>(&'a self, view: &'a HubView) -> BoxFuture<'a, HubBackupStatus> {
         Box::pin(async move {
-            let (status, verification, key) = tokio::join!(biased; super::status(&self.node, &view.name), self.last_verification(view), self.stores.check_key(&view.backup.url));
+            let (status, verification, key) = tokio::join!(biased; self.confirmed_status(&view.name), self.last_verification(view), self.stores.check_key(&view.backup.url));
             let (rpo, freezes, problem) = match status {
                 Ok(status) => (status.rpo, Vec::from_iter(status.freezes), status.problem),
                 Err(error) => (None, Vec::new(), Some((error.code(), error.to_string()))),
@@ -104,7 +102,7 @@ impl BackupService {
                 keep_days: config.map(|it| it.keep_days),
                 rpo_ms: config.and(rpo).map(millis),
                 freezes,
-                problem: problem.map(|(code, detail)| warning(code, detail)),
+                problem: problem.map(|(code, detail)| warning(code, name_hub(&detail, &view.name))),
                 verification,
                 encryption_key: key.unwrap_or_default(),
             }
@@ -113,7 +111,7 @@ impl BackupService {
 
     async fn last_verification(&self, view: &HubView) -> Option<BackupVerification> {
         let archive = self.stores.archive_of(view).ok()?;
-        let last = tokio::time::timeout(VERIFICATION_WAIT, archive.verification()).await.ok()?.ok()?;
+        let last = tokio::time::timeout(STORE_WAIT, archive.verification()).await.ok()?.ok()?;
         Some(last.map_or_else(BackupVerification::default, |last| BackupVerification {
             at: Some(show_time(last.at.into())),
             error: recorded(&last.error),
@@ -130,8 +128,12 @@ impl BackupService {
             let (history, mut archives) = (self.history(selector).await?, Vec::new());
             let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
             for (archive, descriptor) in history.archives() {
-                let (ranges, problem) = match async { Timeline::load(&archive).await?.ranges().await }.await {
-                    Ok(ranges) => (ranges, None),
+                let read = async {
+                    let mut timeline = Timeline::load(&archive).await?;
+                    Ok::<_, Error>((timeline.ranges().await?, timeline.damage().await?.pop()))
+                };
+                let (ranges, problem) = match read.await {
+                    Ok((ranges, damage)) => (ranges, damage.map(OperationError::from)),
                     Err(error) if Error::is_damage(&error) => (Vec::new(), Some(OperationError::from(error))),
                     Err(error) => return Err(error.into()),
                 };

@@ -1,32 +1,18 @@
-//! Verifies backups by restoring them into scratch files, and applies retention. The catalog leader does both daily.
+//! Verifies a backup: reads every object that a restore point needs, and restores one point into scratch files.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use archive::retention;
+use archive::damage::{self, Markers};
 use archive::stage::{Meter, stage_hub};
+use archive::{Archive, Error, Timeline};
 use engine::catalog::HubView;
-use engine::id::HubId;
 use engine::partition::maintenance::{Barrier, Operation};
 use engine::partition::view;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
-use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::OperationError;
-use runtime::observe::codes;
-use runtime::observe::metrics::BackupReporter;
-use runtime::tasks::Supervisor;
-use tokio::sync::watch;
 
-use super::events::FeedReporter;
-use super::{BackupService, RestorePoint, Selector, is_in_use};
-
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// How often the catalog leader reads the verification records.
-const POLL_INTERVAL: Duration = Duration::from_secs(60);
-/// A failed or first verification is attempted this many times per `backup.verify_interval`.
-const RETRIES_PER_INTERVAL: u32 = 24;
+use super::{BackupService, RestorePoint, Selector};
 
 /// A restore point that was staged and checked.
 #[derive(Debug)]
@@ -40,34 +26,73 @@ pub struct Verified {
 impl BackupService {
     /// Stages a cut and checks checksums, state digests and message cursors.
     ///
-    /// For the newest cut of a running hub it records the outcome, and requests a new snapshot if it finds damage.
+    /// Unless a time is given, it first reads everything that the other restore points need. Damage fails it once:
+    /// the points that need the object are no longer listed afterwards. For a running hub it records the outcome.
     pub fn verify<'a>(
         &'a self,
         selector: &'a Selector,
         meter: Arc<Meter>,
     ) -> BoxFuture<'a, Result<Verified, OperationError>> {
         Box::pin(async move {
-            let outcome = self.stage_and_check(selector, meter).await;
-            let is_newest = selector.at.is_none() && selector.from.is_none() && selector.archive.is_none();
-            let verdict = match &outcome {
-                Ok(verified) => Ok(verified.point.cut.at),
-                Err(error @ OperationError::Archive(_)) => Err(error.record()),
-                Err(_) => return outcome,
-            };
-            if is_newest
-                && let Ok((view, hub)) = self.node.current_hub(&selector.hub).await
-                && let Ok(archive) = self.stores.archive_of(&view)
-            {
-                if matches!(&outcome, Err(OperationError::Archive(error)) if error.is_damage()) {
-                    // The next verification asks again if this fails.
-                    drop(hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await);
-                }
-                let recorded = archive.record_verification(self.now(), verdict).await;
-                self.verifications.send_replace(());
-                return outcome.and_then(|verified| Ok(recorded.map(|()| verified)?));
+            if selector.at.is_some() {
+                return self.stage_and_check(selector, meter).await;
             }
-            outcome
+            let own = self.node.current_hub(&selector.hub).await.ok().map(|(view, _)| view).filter(|view| {
+                view.backup.is_enabled()
+                    && selector.from.is_none()
+                    && selector.archive.as_ref().is_none_or(|id| *id == view.backup.archive)
+            });
+            let outcome = Box::pin(self.verify_all(selector, own.as_ref(), meter)).await;
+            let (view, verdict) = match (&own, &outcome) {
+                (Some(view), Ok(it)) if it.point.archive.id == view.backup.archive => {
+                    (view, Ok(it.point.cut.at))
+                }
+                (Some(view), Err(OperationError::Archive(error))) => (view, Err(error.clone())),
+                _ => return outcome,
+            };
+            let recorded = self.record_verdict(view, verdict).await;
+            outcome.and_then(|verified| recorded.map(|()| verified))
         })
+    }
+
+    async fn verify_all(
+        &self,
+        selector: &Selector,
+        own: Option<&HubView>,
+        meter: Arc<Meter>,
+    ) -> Result<Verified, OperationError> {
+        let mut audited = Ok(());
+        for (archive, descriptor) in self.archives(selector).await?.1 {
+            let (source, meter) = (archive.clone(), Arc::clone(&meter));
+            let work = async move || Ok(read_archive(&source, &descriptor.cluster, &meter).await?);
+            audited = audited.and(self.stores.staging(&archive, work).await);
+        }
+        if let Some(view) = own {
+            // Replaces a damaged snapshot of the current catalog. If none is left, the check below fails.
+            drop(Box::pin(self.stores.publish_catalog(Some(&view.backup.url))).await);
+        }
+        audited?;
+        let verified = self.stage_and_check(selector, meter).await?;
+        verified.point.archive.bucket.catalog_at(&verified.point.descriptor.cluster, None).await?;
+        Ok(verified)
+    }
+
+    /// Records the time that was verified or the failure, and requests a new snapshot after damage.
+    pub(super) async fn record_verdict(
+        &self,
+        view: &HubView,
+        verdict: Result<Timestamp, Error>,
+    ) -> Result<(), OperationError> {
+        if verdict.as_ref().is_err_and(Error::is_damage)
+            && let Ok((_, hub)) = self.node.current_hub(&view.name).await
+        {
+            // If this fails, the leaders find the markers at their next heartbeat.
+            drop(hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await);
+        }
+        let verdict = verdict.map_err(|error| OperationError::from(error).record());
+        let recorded = self.stores.archive_of(view)?.record_verification(self.now(), verdict).await;
+        self.verifications.send_replace(());
+        Ok(recorded?)
     }
 
     async fn stage_and_check(
@@ -93,119 +118,28 @@ impl BackupService {
         };
         self.stores.staging(&archive, work).await
     }
-
-    /// Verifies a hub if that is due, and prunes once after each verification. Returns why the last one failed.
-    async fn maintain(
-        &self,
-        hub: &HubView,
-        pruned: &mut Timestamp,
-    ) -> Result<Option<String>, OperationError> {
-        let (archive, descriptor) = self.stores.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
-        let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
-        let pause = if last.as_ref().is_some_and(|it| it.error.is_empty()) {
-            every
-        } else {
-            every / RETRIES_PER_INTERVAL
-        };
-        if self.now().since(last.as_ref().map_or(descriptor.started, |it| it.at).into()) >= pause {
-            let selector = Selector { hub: hub.name.clone(), ..Selector::default() };
-            if let Err(error) = self.verify(&selector, Arc::default()).await {
-                return if matches!(error, OperationError::Hub(_)) {
-                    Err(error)
-                } else {
-                    Ok(Some(error.record()))
-                };
-            }
-            last = archive.verification().await?;
-        }
-        let Some(last) = last else { return Ok(None) };
-        // A restore pins the archive only while it stages, not while it waits for its founder.
-        let is_read = self
-            .node
-            .catalog()
-            .backups()
-            .await?
-            .restores
-            .iter()
-            .any(|job| job.is_running() && job.origin.archive == archive.id);
-        // A superseded archive belongs to the cluster that was restored from it.
-        if !is_read
-            && std::mem::replace(pruned, last.at.into()) != last.at.into()
-            && archive.superseded().await?.is_none()
-        {
-            match retention::prune(&archive, DAY * hub.backup.keep_days, self.now())
-                .await
-                .map_err(OperationError::from)
-            {
-                Ok(objects) => tracing::debug!(hub = hub.name, objects, "backup retention ran"),
-                Err(error) => {
-                    tracing::warn!(code = error.code().id, hub = hub.name, %error, "backup retention failed")
-                }
-            }
-        }
-        Ok(Some(last.error).filter(|error| !error.is_empty()))
-    }
 }
 
-pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
-    let spec = JobSpec::on_leader("backup verifier").when(is_in_use);
-    spec.spawn(&service.node, tasks, service, |service| Verifier {
-        verifications: service.verifications.subscribe(),
-        service,
-        feeds: BTreeMap::new(),
-        failures: BTreeMap::new(),
-        pruned: BTreeMap::new(),
-    });
+/// Reads an archive and its cluster's catalog snapshots. Fails if it finds damage that was not marked yet.
+async fn read_archive(archive: &Archive, cluster: &str, meter: &Meter) -> Result<(), Error> {
+    let markers = Markers::load(archive).await?;
+    let mut found = Timeline::load(archive).await?.audit(Some(meter)).await?;
+    found.extend(archive.bucket.audit_catalogs(cluster).await?);
+    let outcome = mark_new(archive, &markers, found.clone()).await;
+    // A marker that stays costs readers one request.
+    drop(markers.retain(archive, &found).await);
+    outcome
 }
 
-struct Verifier {
-    service: Arc<BackupService>,
-    verifications: watch::Receiver<()>,
-    feeds: BTreeMap<HubId, FeedReporter>,
-    /// The health findings of failed verifications, by archive id.
-    failures: BTreeMap<String, BackupReporter>,
-    /// The time of the verification after which each hub was last pruned.
-    pruned: BTreeMap<HubId, Timestamp>,
+/// Like [`read_archive`], but it only lists the objects.
+pub(super) async fn list_archive(archive: &Archive) -> Result<(), Error> {
+    let found = Timeline::load(archive).await?.audit(None).await?;
+    mark_new(archive, &Markers::load(archive).await?, found).await
 }
 
-impl Job for Verifier {
-    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
-        Box::pin(async move {
-            let Self { service, verifications, feeds, failures, pruned } = self;
-            let mut hubs = service.node.catalog().hubs().await?;
-            hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
-            failures.retain(|archive, _| hubs.iter().any(|hub| hub.backup.archive == *archive));
-            feeds.retain(|id, _| hubs.iter().any(|hub| hub.id == *id));
-            for hub in &hubs {
-                let outcome = Box::pin(service.maintain(hub, pruned.entry(hub.id).or_default())).await;
-                if let Ok(cause) = &outcome
-                    && let Ok(open) = service.node.hub(&hub.name).await
-                {
-                    let problem = cause.clone().map(|cause| (&codes::BACKUP_VERIFY_FAILED, cause));
-                    feeds
-                        .entry(hub.id)
-                        .or_insert_with(FeedReporter::of_verifier)
-                        .report(&service.node, &open, problem)
-                        .await;
-                }
-                match outcome {
-                    Ok(None) => drop(failures.remove(&hub.backup.archive)),
-                    Ok(Some(cause)) => {
-                        let reporter = failures
-                            .entry(hub.backup.archive.clone())
-                            .or_insert_with(|| service.node.metrics().backups.reporter(&hub.name));
-                        let code = &codes::BACKUP_VERIFY_FAILED;
-                        if reporter.report(None, Some((code, cause.clone()))) {
-                            tracing::error!(code = code.id, hub = hub.name, cause, "{}", code.title);
-                        }
-                    }
-                    // The archivers report a store that fails.
-                    Err(why) => tracing::debug!(hub = hub.name, %why, "verification is postponed"),
-                }
-            }
-            let pause = POLL_INTERVAL.min(service.node.config().backup.verify_interval);
-            let _either = tokio::time::timeout(pause, verifications.changed()).await;
-            Ok(Next::Pause(Duration::ZERO))
-        })
-    }
+async fn mark_new(archive: &Archive, markers: &Markers, mut found: Vec<Error>) -> Result<(), Error> {
+    found.retain(|error| !markers.has(error));
+    // Without write access, every verification reports it again.
+    drop(damage::mark(archive, &found).await);
+    found.into_iter().next().map_or(Ok(()), Err)
 }

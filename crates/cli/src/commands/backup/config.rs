@@ -95,6 +95,7 @@ impl Enable {
             .scope
             .set(&api::BackupSpec { to: self.to, keep_days: self.keep }, self.dry_run, global)
             .await?;
+        change.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
         if !change.inherited_by.is_empty() {
             global.hint(&format!(
                 "existing hubs that receive this default: {}",

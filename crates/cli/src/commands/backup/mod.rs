@@ -9,6 +9,7 @@ pub(crate) mod source;
 mod status;
 
 use clap::Subcommand;
+use runtime::observe::codes;
 
 use self::source::{Location, Source};
 use super::restore::jobs;
@@ -32,6 +33,9 @@ pub(crate) enum Backup {
         /// Also upload a new snapshot, so that a restore needs no older objects
         #[arg(long)]
         snapshot: bool,
+        /// The store is lost, not just unmounted: set up a new one at the same URL
+        #[arg(long)]
+        new_store: bool,
     },
     /// List the time ranges that can be restored, and the gaps between them
     List {
@@ -47,7 +51,7 @@ pub(crate) enum Backup {
         #[arg(value_name = "HUB")]
         name: Option<String>,
     },
-    /// Restore a backup into scratch files on the server and check it
+    /// Read every object of a backup, and restore one point into scratch files on the server
     Verify {
         /// Task hub name
         #[arg(value_name = "HUB")]
@@ -87,9 +91,9 @@ impl Backup {
         match self {
             Self::Enable(enable) => enable.run(global).await,
             Self::Disable(disable) => disable.run(global).await,
-            Self::Create { name, snapshot } => {
+            Self::Create { name, snapshot, new_store } => {
                 show_point(
-                    api::create_backup(&name, &api::CreateBackupQuery { snapshot }),
+                    api::create_backup(&name, &api::CreateBackupQuery { snapshot, new_store }),
                     "uploading",
                     global,
                 )
@@ -98,7 +102,16 @@ impl Backup {
             Self::List { name, location } => status::list(&name, location, global).await,
             Self::Status { name } => status::status(name, global).await,
             Self::Verify { name, source } => {
-                show_point(api::verify_backup(&name, &source.body()), "verifying", global).await
+                let verified =
+                    show_point(api::verify_backup(&name, &source.body()), "verifying", global).await;
+                verified.map_err(|failed| {
+                    let is_damage = failed.has_code(&codes::BACKUP_DAMAGED);
+                    failed.not_happened(if is_damage {
+                        "restore points that need the damaged object are unusable; live data is not affected"
+                    } else {
+                        "the backup was not verified"
+                    })
+                })
             }
             Self::Replay(replay) => replay.run(global).await,
             Self::Expire(expire) => expire.run(global).await,

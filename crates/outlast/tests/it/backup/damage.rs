@@ -2,33 +2,67 @@
 
 use super::*;
 
+fn flip_bit(object: &Path) {
+    let mut content = std::fs::read(object).expect("the object exists");
+    content[0] ^= 1;
+    std::fs::write(object, content).expect("it can be written");
+}
+
+fn name(object: &Path) -> &str {
+    object.file_name().and_then(|it| it.to_str()).expect("an object's name")
+}
+
 #[test]
 fn a_damaged_object_fails_the_restore_which_changes_nothing() {
     let BackedUp { server, first, store, scratch: _scratch } = BackedUp::start(1, FREQUENT);
     let page = &objects(&store, "pages")[0];
-    let whole = std::fs::read(page).unwrap();
-    let altered = [&whole[..whole.len() - 1], &[!whole[whole.len() - 1]]].concat();
-    for (name, content) in
-        [("altered", Some(&altered[..])), ("truncated", Some(&whole[..50])), ("missing", None)]
-    {
-        content.map_or_else(|| std::fs::remove_file(page), |content| std::fs::write(page, content)).unwrap();
-        let output = refused(
-            &server,
-            &format!("hub restore orders --at {first} --replace --no-preview --yes"),
-            "OL-6006",
-        );
-        assert!(output.contains(page.file_name().unwrap().to_str().unwrap()), "{output}");
-        start(&server, "orders", name);
-    }
-    assert_eq!(instances(&server, "orders"), ["altered", "first", "missing", "truncated"]);
+    flip_bit(page);
+    let restore = format!("hub restore orders --at {first} --replace --no-preview --yes");
+    assert!(refused(&server, &restore, "OL-6006").contains(name(page)));
+    start(&server, "orders", "later");
+    assert_eq!(instances(&server, "orders"), ["first", "later"]);
     assert!(field(&run(&server, "hub list")["hubs"], "name").iter().all(|name| !name.contains("replaced")));
 
     // A failed verification is a health finding, and triggers the snapshot that heals the backup.
-    refused(&server, "backup verify orders", "OL-6006");
+    assert!(!refused(&server, "backup verify orders", "OL-6006").contains("nothing was changed"));
     server.ask_until(&["status"], |status| status["warnings"].to_string().contains("OL-6015"));
     create(&server, "orders");
-    assert_eq!(run(&server, "backup verify orders")["instances"], 4);
+    assert_eq!(run(&server, "backup verify orders")["instances"], 2);
     server.ask_until(&["status"], |status| !status["warnings"].to_string().contains("OL-6015"));
+    assert!(run(&server, "backup list orders")["archives"][0]["problem"].to_string().contains(name(page)));
+}
+
+#[test]
+fn a_store_that_loses_objects_is_reported_and_healed() {
+    // Only barriers start uploads and checks, so nothing heals before it is observed.
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, &[("OUTLAST_BACKUP__INTERVAL", "1h")]);
+    start(&server, "orders", "second");
+    create(&server, "orders");
+    let segment = objects(&store, "log").pop().unwrap();
+    create(&server, "orders");
+    std::fs::remove_file(&segment).unwrap();
+    server.ask_until(&words("backup status orders"), |it| it["hubs"][0].to_string().contains(name(&segment)));
+    create(&server, "orders");
+    let archive = &run(&server, "backup list orders")["archives"][0];
+    assert_eq!(
+        (archive["gaps"].as_array().unwrap().len(), &archive["problem"]["code"]),
+        (1, &json!("OL-6006"))
+    );
+    assert_eq!(run(&server, "backup verify orders")["instances"], 2);
+
+    // Verification covers what only an older restore point needs.
+    let page = &objects(&store, "pages")[0];
+    flip_bit(page);
+    assert!(refused(&server, "backup verify orders", "OL-6006").contains(name(page)));
+    create(&server, "orders");
+    assert_eq!(run(&server, "backup list orders")["archives"][0]["gaps"], json!([]));
+
+    for folder in ["archives", "data"] {
+        std::fs::rename(store.join(folder), scratch.join(folder)).unwrap();
+    }
+    server.ask_until(&words("backup create orders"), |it| it["at"].is_string());
+    server.kill();
+    assert_eq!(directory::restored(&store), ["first", "second"]);
 }
 
 #[test]

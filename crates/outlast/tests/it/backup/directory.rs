@@ -13,7 +13,7 @@ fn while_replaced(store: &Path, other: &Path, during: impl FnOnce()) {
 }
 
 /// The instances that a new cluster restores from the store alone.
-fn restored(store: &Path) -> Vec<String> {
+pub(super) fn restored(store: &Path) -> Vec<String> {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     run(&server, &format!("cluster restore --from {} --yes", file_url(store)));
@@ -95,10 +95,9 @@ fn segments_that_went_into_a_copy_of_the_store_become_a_gap() {
 fn the_printed_remedy_replaces_a_lost_directory() {
     let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     std::fs::rename(&store, scratch.join("lost")).unwrap();
-    assert!(refused(&server, "backup create orders", "OL-6003").contains("outlast backup disable"));
-    run(&server, "backup disable orders --yes");
-    run(&server, &format!("backup enable orders --to {}", file_url(&store)));
-    create(&server, "orders");
+    let remedy = "backup create orders --new-store";
+    assert!(refused(&server, "backup create orders", "OL-6003").contains(remedy));
+    run(&server, remedy);
     server.kill();
     assert_eq!(restored(&store), ["first"]);
 }

@@ -29,7 +29,7 @@ super::codes! { BACKUP_CODES
     Error BACKUP_DAMAGED "OL-6006" "backup is damaged" {
         "An object is missing, truncated or altered, or replaying the archive gave a wrong state."
         "Restore points that need the object are unusable. Live data is not affected, and a failed restore changes nothing."
-        "If the hub is running, take a new snapshot with `outlast backup create HUB --snapshot`. Otherwise recover the object from the store's versioning, or restore an earlier time."
+        "Put the object back from the store's versioning. Or run `outlast backup verify HUB`, which marks all damage and makes a running hub take a new snapshot; `outlast backup list HUB` then shows what can be restored."
     }
     Error BACKUP_NEWER "OL-6007" "backup was written by a newer version" {
         "The archive uses a format or a cluster version that this node does not know."
@@ -67,13 +67,13 @@ super::codes! { BACKUP_CODES
         "Run `outlast backup status HUB` for the store's error, and fix that."
     }
     Error BACKUP_GAP "OL-6014" "backup has a gap" {
-        "Log entries were dropped before they were uploaded, usually after a long store outage."
+        "Log entries were dropped before they were uploaded, usually after a long store outage, or the store has lost an object."
         "Times in the gap can never be restored. Later times can, once the new snapshot is uploaded."
         "Make the store available. The snapshot is taken automatically, and this finding then clears."
     }
     Error BACKUP_VERIFY_FAILED "OL-6015" "backup failed verification" {
-        "Staging the newest restore point failed. The message gives the cause."
-        "That restore point may be unusable. If the archive is damaged, a new snapshot is taken automatically. Retention keeps the last verified point."
+        "An object is missing or corrupt, or staging the newest restore point failed. The message gives the cause."
+        "Restore points that need the object are no longer listed. If the archive is damaged, a new snapshot is taken automatically. Retention keeps the last verified point."
         "Find out what changed the store, such as a lifecycle rule, then run `outlast backup verify HUB`."
     }
     Error HUB_SUPERSEDED "OL-6016" "another cluster has taken over the task hub" {

@@ -1,0 +1,100 @@
+//! Writes the descriptors and catalog snapshots again that a store has lost. Partition leaders then heal the data.
+
+use std::sync::Arc;
+
+use archive::Error;
+use engine::catalog::HubView;
+use engine::partition::maintenance::{Barrier, FROZEN_SUPERSEDED, Operation};
+use futures_util::future::BoxFuture;
+use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
+use procedures::uploader::{HEARTBEAT_INTERVALS, archive_not_found};
+use runtime::observe::codes;
+use runtime::tasks::Supervisor;
+
+use super::{BackupService, Location, ObjectStores, is_in_use};
+
+/// How it is known that the store at a hub's URL is the one to use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StoreIdentity {
+    /// From what the store still holds.
+    Observed,
+    /// An operator has declared the earlier one lost.
+    Attested,
+}
+
+impl ObjectStores {
+    /// Continues a hub's backup in whatever is at its URL now, because the earlier store is lost.
+    pub fn adopt_new_store<'a>(&'a self, view: &'a HubView) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            self.archive_of(view)?;
+            self.set_up_store(&view.backup.url).await?;
+            self.repair_descriptor(view, StoreIdentity::Attested).await
+        })
+    }
+
+    /// Writes the descriptor of an archive to which the hub has uploaded, if it is missing or corrupt.
+    pub(super) fn repair_descriptor<'a>(
+        &'a self,
+        view: &'a HubView,
+        identity: StoreIdentity,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let archive = self.archive_of(view)?;
+            let error: Error = match archive.bucket.open(&archive.id).await {
+                Err(error) if error.is_damage() => error,
+                opened => return Ok(opened.map(drop)?),
+            };
+            let (_, hub) = self.node.current_hub(&view.name).await?;
+            let states: Vec<_> = hub.maintenance_of_all().await?.into_iter().map(|it| it.state).collect();
+            let has_uploaded = states.iter().any(|it| it.config.archive == archive.id && it.progress.run > 0);
+            let is_superseded = states.iter().flat_map(|it| &it.freezes).any(|it| it == FROZEN_SUPERSEDED);
+            // Another node may have started the archive since the first look.
+            if !has_uploaded || is_superseded || archive.bucket.open(&archive.id).await.is_ok() {
+                return Ok(());
+            }
+            if identity == StoreIdentity::Observed && !Box::pin(self.is_own_store(&view.backup.url)).await? {
+                return Err(archive_not_found(&view.backup).into());
+            }
+            let code = &codes::BACKUP_DAMAGED;
+            tracing::error!(code = code.id, hub = view.name, %error, "{}", code.title);
+            Box::pin(self.describe(view)).await?;
+            hub.maintain_all(&Operation::Barrier(Barrier::default())).await?;
+            Ok(())
+        })
+    }
+
+    /// Whether it holds anything of this cluster, or is an emptied bucket. An empty directory may be a mount point.
+    async fn is_own_store(&self, url: &str) -> Result<bool, OperationError> {
+        let (bucket, cluster) = (self.bucket(url)?, self.node.catalog().backups().await?.cluster);
+        let is_bucket = url.parse::<Location>()?.directory().is_none();
+        Ok(bucket.catalog_clusters().await?.contains(&cluster)
+            || (is_bucket && bucket.archive_ids().await?.is_empty())
+            || self.check_store(url).await.is_ok())
+    }
+}
+
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    JobSpec::on_leader("backup repair").when(is_in_use).spawn(&service.node, tasks, service, Repair);
+}
+
+struct Repair(Arc<BackupService>);
+
+impl Job for Repair {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let (node, stores) = (&self.0.node, &self.0.stores);
+            tokio::time::sleep(node.config().backup.interval * HEARTBEAT_INTERVALS).await;
+            let (mut hubs, mut outcome) = (node.catalog().hubs().await?, Ok(()));
+            hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
+            for hub in &hubs {
+                outcome = outcome.and(stores.repair_descriptor(hub, StoreIdentity::Observed).await);
+            }
+            // The archivers report a store that fails.
+            if let Err(why) = outcome.and(Box::pin(stores.publish_catalog(None)).await) {
+                tracing::debug!(%why, "the repair of a backup is postponed");
+            }
+            Ok(Next::Pause(std::time::Duration::ZERO))
+        })
+    }
+}

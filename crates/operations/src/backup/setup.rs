@@ -1,0 +1,156 @@
+//! Enables and disables backup. A location is probed before the catalog decides, and set up only afterwards.
+
+use std::path::PathBuf;
+
+use engine::catalog::Command;
+use engine::catalog::backup::{KEEP_DAYS_MAX, SetBackup};
+use futures_util::future::BoxFuture;
+use node::HubError;
+use node::catalog::access::audited;
+use procedures::OperationError;
+
+use super::{Location, ObjectStores, mounts, off_runtime, require_edition};
+
+/// A change of a backup location whose store has passed the probe.
+#[derive(Debug)]
+pub struct PreparedBackup {
+    /// An empty hub means the cluster default, and an empty URL disables backup.
+    pub command: SetBackup,
+    /// Whether the URL names a directory that is no store yet.
+    is_new: bool,
+}
+
+impl ObjectStores {
+    /// Validates and probes the command's location. It leaves nothing there, because the catalog may still refuse.
+    pub fn prepare_backup(
+        &self,
+        command: SetBackup,
+    ) -> BoxFuture<'_, Result<PreparedBackup, OperationError>> {
+        Box::pin(async move {
+            require_edition(&self.node).await?;
+            let command = SetBackup { nonce: self.nonce(), ..command };
+            if command.url.is_empty() {
+                return Ok(PreparedBackup { command, is_new: false });
+            }
+            let location = command.url.parse::<Location>()?;
+            if !(1..=KEEP_DAYS_MAX).contains(&command.keep_days) {
+                return Err(OperationError::Location(format!(
+                    "the retention period must be 1 to {KEEP_DAYS_MAX} days"
+                )));
+            }
+            if let Some(directory) = location.directory()
+                && std::path::absolute(&self.node.config().node.data_dir)
+                    .is_ok_and(|data| directory.starts_with(data))
+            {
+                return Err(OperationError::Location(
+                    "a backup inside the data directory would be lost with it".to_owned(),
+                ));
+            }
+            let url = location.url();
+            self.check_not_rehearsed(url).await?;
+            self.client(url)?.check_settings()?;
+            // A location that is in use and looks new is not mounted.
+            let is_unused = self.hubs_backed_up_to(url).await?.is_empty();
+            let parent = self.inspect_directory(&location).await?.filter(|_| is_unused);
+            match &parent {
+                Some(parent) => self.probe_in(parent.clone()).await?,
+                None => {
+                    Box::pin(self.check_store(url)).await?;
+                    self.probe(url).await?;
+                }
+            }
+            Ok(PreparedBackup {
+                command: SetBackup { url: url.to_owned(), ..command },
+                is_new: parent.is_some(),
+            })
+        })
+    }
+
+    /// Refuses a bare mount point. For a directory that is no store yet, returns the longest part that exists.
+    async fn inspect_directory(&self, location: &Location) -> Result<Option<PathBuf>, OperationError> {
+        let Some(directory) = location.directory().map(PathBuf::from) else { return Ok(None) };
+        let inspect = off_runtime(async move || {
+            let existing = directory.ancestors().find(|it| it.exists()).map(PathBuf::from);
+            mounts::check_mounted(&directory)
+                .map(|()| existing.filter(|_| !directory.join("archives").exists()))
+        });
+        let limit = self.node.config().backup.request_timeout;
+        let late = |_| archive::Error::Unavailable(format!("no response within {limit:?}"));
+        Ok(tokio::time::timeout(limit, inspect).await.map_err(late)??)
+    }
+
+    async fn probe(&self, url: &str) -> Result<(), OperationError> {
+        self.bucket(url)?.probe(self.node.platform().entropy.next_u64()).await?;
+        self.client(url)?.current_key().await?;
+        Ok(())
+    }
+
+    /// Probes a file system with a temporary store.
+    #[expect(clippy::disallowed_methods, reason = "a backup directory is not on the node's `platform::Disk`")]
+    async fn probe_in(&self, parent: PathBuf) -> Result<(), OperationError> {
+        let directory = parent.join(format!(".outlast-probe-{}", hex::encode(self.nonce())));
+        let outcome = self.set_up_store(&directory.to_string_lossy()).await;
+        let remove = off_runtime(async move || std::fs::remove_dir_all(directory));
+        drop(tokio::time::timeout(self.node.config().backup.request_timeout, remove).await);
+        outcome
+    }
+
+    /// Makes a location a store. Existing objects stay.
+    pub(super) fn set_up_store<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            self.inspect_directory(&url.parse()?).await?;
+            self.client(url)?.initialize().await?;
+            self.probe(url).await
+        })
+    }
+
+    /// Sets up a new store. It must be called unless the catalog has certainly refused the command.
+    pub fn activate_backup<'a>(&'a self, prepared: &'a PreparedBackup) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let url = &prepared.command.url;
+            // The archivers report a store that is still missing, with its remedy.
+            if prepared.is_new
+                && let Err(error) = self.set_up_store(url).await
+            {
+                tracing::warn!(code = error.code().id, url, %error, "the backup store could not be set up");
+            }
+        })
+    }
+
+    /// A warning if the location is a directory on the same file system as this node's data.
+    pub fn location_warning<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async move {
+            let directory = url.parse::<Location>().ok()?.directory()?.to_owned();
+            let data = self.node.config().node.data_dir.clone();
+            off_runtime(async move || mounts::share_file_system(&directory, &data)).await.then(|| {
+                format!(
+                    "{url} is on the same file system as the data directory, and would be lost with it. If it is a \
+                     mount point, mount it and run `outlast backup create HUB --new-store`"
+                )
+            })
+        })
+    }
+}
+
+/// Probes a location and commits the command. An empty URL disables backup.
+pub fn set_backup<'a>(
+    stores: &'a ObjectStores,
+    command: SetBackup,
+    by: &'a str,
+) -> BoxFuture<'a, Result<(), OperationError>> {
+    Box::pin(async move {
+        let (hub, prepared) = (command.hub.clone(), stores.prepare_backup(command).await?);
+        let command = Command::SetBackup(prepared.command.clone());
+        let outcome = stores.node.catalog().change_hub(&hub, audited(by, command)).await;
+        if matches!(outcome, Ok(_) | Err(HubError::Unavailable(_))) {
+            stores.activate_backup(&prepared).await;
+        }
+        outcome?;
+        if !hub.is_empty()
+            && let Err(why) = stores.publish_hub(&hub).await
+        {
+            tracing::debug!(hub, %why, "the catalog leader will configure the partitions");
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,150 @@
+//! The catalog leader's schedule for each backup: a listing every hour, and a verification and retention every day.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::{Archive, Error, retention};
+use engine::catalog::HubView;
+use engine::time::Timestamp;
+use futures_util::future::BoxFuture;
+use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
+use procedures::uploader::HEARTBEAT_INTERVALS;
+use runtime::observe::codes;
+use runtime::observe::metrics::BackupReporter;
+use runtime::tasks::Supervisor;
+use tokio::sync::watch;
+
+use super::events::FeedReporter;
+use super::verify::list_archive;
+use super::{BackupService, Selector, is_in_use};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// Listings per `backup.verify_interval`, and attempts at a failed or first verification.
+const CHECKS_PER_INTERVAL: u32 = 24;
+
+/// What this leader has done for one archive.
+struct Upkeep {
+    feed: FeedReporter,
+    /// Exists while there is a health finding.
+    finding: Option<BackupReporter>,
+    listed: Timestamp,
+    /// The time of the verification after which retention last ran.
+    pruned: Timestamp,
+    /// Why the store refused that run's deletes.
+    not_pruned: Option<String>,
+}
+
+impl BackupService {
+    /// Lists, verifies and prunes a hub's archive when that is due. Returns why the last verification failed.
+    async fn maintain(&self, hub: &HubView, upkeep: &mut Upkeep) -> Result<Option<String>, OperationError> {
+        let (archive, descriptor) = self.stores.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
+        let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
+        let has_passed = last.as_ref().is_some_and(|it| it.error.is_empty());
+        let age = self.now().since(last.as_ref().map_or(descriptor.started, |it| it.at).into());
+        if age >= if has_passed { every } else { every / CHECKS_PER_INTERVAL } {
+            let selector =
+                Selector { hub: hub.name.clone(), archive: Some(archive.id.clone()), ..Selector::default() };
+            match self.verify(&selector, Arc::default()).await {
+                Ok(_) => last = archive.verification().await?,
+                Err(error @ OperationError::Hub(_)) => return Err(error),
+                Err(error) => return Ok(Some(error.record())),
+            }
+        } else if age.min(self.now().since(upkeep.listed)) >= every / CHECKS_PER_INTERVAL {
+            match Box::pin(list_archive(&archive)).await {
+                Err(error) if error.is_damage() => self.record_verdict(hub, Err(error)).await?,
+                listed => listed?,
+            }
+            upkeep.listed = self.now();
+        }
+        let Some(last) = last else { return Ok(None) };
+        if upkeep.pruned != last.at.into() && self.may_prune(&archive).await? {
+            (upkeep.pruned, upkeep.not_pruned) = (last.at.into(), None);
+            match Box::pin(retention::prune(&archive, DAY * hub.backup.keep_days, self.now())).await {
+                Ok(objects) => tracing::debug!(hub = hub.name, objects, "backup retention ran"),
+                Err(error @ Error::Denied(_)) => {
+                    upkeep.not_pruned = Some(OperationError::from(error).record())
+                }
+                Err(error) => {
+                    let error = OperationError::from(error);
+                    tracing::warn!(code = error.code().id, hub = hub.name, %error, "backup retention failed");
+                }
+            }
+        }
+        Ok(Some(last.error).filter(|error| !error.is_empty()))
+    }
+
+    async fn may_prune(&self, archive: &Archive) -> Result<bool, OperationError> {
+        // A restore pins the archive only while it stages, not while it waits for its founder.
+        let restores = self.node.catalog().backups().await?.restores;
+        let is_read = restores.iter().any(|job| job.is_running() && job.origin.archive == archive.id);
+        // A superseded archive belongs to the cluster that was restored from it.
+        Ok(!is_read && archive.superseded().await?.is_none())
+    }
+
+    /// Updates the hub's feed and health.
+    async fn report_upkeep(&self, hub: &str, upkeep: &mut Upkeep, failure: Option<String>) {
+        let failure = failure.map(|cause| (&codes::BACKUP_VERIFY_FAILED, cause));
+        if let Ok(open) = self.node.hub(hub).await {
+            upkeep.feed.report(&self.node, &open, failure.clone()).await;
+        }
+        let not_pruned = upkeep.not_pruned.clone().map(|cause| (&codes::BACKUP_NOT_PRUNED, cause));
+        let Some((code, cause)) = failure.or(not_pruned) else {
+            upkeep.finding = None;
+            return;
+        };
+        let finding = upkeep.finding.get_or_insert_with(|| self.node.metrics().backups.reporter(hub));
+        match (finding.report(None, Some((code, cause.clone()))), code.weight == codes::Weight::Error) {
+            (true, true) => tracing::error!(code = code.id, hub, cause, "{}", code.title),
+            (true, false) => tracing::warn!(code = code.id, hub, cause, "{}", code.title),
+            (false, _) => {}
+        }
+    }
+}
+
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    let spec = JobSpec::on_leader("backup verifier").when(is_in_use);
+    spec.spawn(&service.node, tasks, service, |service| Verifier {
+        verifications: service.verifications.subscribe(),
+        service,
+        archives: BTreeMap::new(),
+    });
+}
+
+struct Verifier {
+    service: Arc<BackupService>,
+    verifications: watch::Receiver<()>,
+    /// By archive id.
+    archives: BTreeMap<String, Upkeep>,
+}
+
+impl Job for Verifier {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let Self { service, verifications, archives } = self;
+            let mut hubs = service.node.catalog().hubs().await?;
+            hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
+            archives.retain(|archive, _| hubs.iter().any(|hub| hub.backup.archive == *archive));
+            for hub in &hubs {
+                let upkeep = archives.entry(hub.backup.archive.clone()).or_insert_with(|| Upkeep {
+                    feed: FeedReporter::of_verifier(),
+                    finding: None,
+                    listed: Timestamp::ZERO,
+                    pruned: Timestamp::ZERO,
+                    not_pruned: None,
+                });
+                let outcome = Box::pin(service.maintain(hub, upkeep)).await;
+                match outcome {
+                    Ok(failure) => service.report_upkeep(&hub.name, upkeep, failure).await,
+                    // The archivers report a store that fails.
+                    Err(why) => tracing::debug!(hub = hub.name, %why, "verification is postponed"),
+                }
+            }
+            let config = &service.node.config().backup;
+            let pause = (config.interval * HEARTBEAT_INTERVALS).min(config.verify_interval);
+            let _either = tokio::time::timeout(pause, verifications.changed()).await;
+            Ok(Next::Pause(Duration::ZERO))
+        })
+    }
+}
