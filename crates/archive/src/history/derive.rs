@@ -46,8 +46,10 @@ impl Histories {
 impl History {
     /// The claim on any archive that the current owner has written since it took over.
     fn open_claim<'a>(&self, claims: &'a Claims) -> Option<&'a Claim> {
-        let since = self.owners().rfind(|it| it.cause().is_transfer()).map_or(0, |it| it.number);
-        self.owners().rev().filter(|it| it.number >= since).find_map(|it| claims.get(&it.archive))
+        let (head, owners) = (self.head(), || self.owners().rev());
+        let since = owners().find(|it| it.cause().is_transfer()).map_or(0, |it| it.number);
+        let mut own = owners().take_while(|it| it.number >= since && it.cluster == head.cluster);
+        own.find_map(|it| claims.get(&it.archive))
     }
 
     /// How an archive continues this history, if it does.
@@ -56,9 +58,17 @@ impl History {
             return (self.id == next.archive).then_some(Cause::Enabled);
         }
         let (head, started) = (self.head(), Timestamp::from(next.started));
-        if self.id == next.archive || (started < head.time() && !head.is_derived) {
-            // Its own record is lost, and must not outrank the later ones.
-            return (self.id == next.archive || self.involves(&next.cluster)).then_some(Cause::Abandoned);
+        // Its own record is lost, and it must not outrank the later ones.
+        let fills_hole = self.records.windows(2).any(|pair| {
+            pair[0].number + 1 < pair[1].number
+                && (pair[0].time()..=pair[1].time()).contains(&started)
+                && claims.contains_key(&next.archive)
+        });
+        if self.id == next.archive || fills_hole {
+            return Some(Cause::Abandoned);
+        }
+        if started < head.time() {
+            return self.involves(&next.cluster).then_some(Cause::Abandoned);
         }
         let is_same_cluster = head.cluster == next.cluster;
         match self.open_claim(claims) {

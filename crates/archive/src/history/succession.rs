@@ -120,6 +120,13 @@ impl LocalCatalog {
             return Decision::Superseded((is_here && founding.is_none()).then(|| as_cause(Cause::Abandoned)));
         }
         if !is_here {
+            // A removed hub that was restored without its backup runs again, out of reach of a takeover.
+            let is_revived = is_new
+                && hub.deleted.is_none()
+                && hub.origin.as_ref().is_some_and(|it| history.founding(&it.archive).is_some());
+            if is_revived && head.cause() != Cause::Detached {
+                return Decision::Append(head.followed_by(Cause::Detached, self.now));
+            }
             let end = if hub.deleted.is_some() { Cause::Deleted } else { Cause::Detached };
             let record =
                 Record { archive: head.archive.clone(), generation: head.generation, ..as_cause(end) };

@@ -67,7 +67,7 @@ pub(crate) enum Hub {
     Restore(RestoreHubs),
     /// Stop all writes and work of a task hub. Reads and backup continue
     Freeze(Freeze),
-    /// Resume a frozen task hub. After a cluster restore, confirming attests that the source cluster is dead
+    /// Resume a frozen task hub. In a takeover, confirming attests that the source cluster is dead
     Thaw(Thaw),
     /// Delete a task hub. It can be undeleted until it is removed
     Delete {

@@ -126,17 +126,33 @@ impl BackupService {
                     }
                     outcome => outcome?,
                 }
-            } else if view.backup.is_enabled() {
-                let check = self.stores.check_ownership(&view, &view.backup.url);
-                if let Ok(Ok(Ownership::Superseded)) = tokio::time::timeout(HISTORY_WAIT, check).await {
-                    return Err(OperationError::Superseded(name.clone()));
-                }
+            } else {
+                Box::pin(self.confirm_owner(&view, plan.reasons.contains(FROZEN_RESTORED))).await?;
             }
             for reason in &plan.reasons {
                 hub.maintain_all(&Operation::Thaw(reason.clone())).await?;
             }
             Ok(())
         })
+    }
+
+    /// Fails if a history that can be read in time names a later owner.
+    async fn confirm_owner(&self, view: &HubView, is_restored: bool) -> Result<(), OperationError> {
+        let jobs = self.node.catalog().backups().await?.restores;
+        // A hub that replaces none may continue a history outside its own location.
+        let job = jobs
+            .iter()
+            .find(|it| is_restored && it.id == view.id.0 && it.replaces == 0 && !it.origin.rehearsal);
+        let mut urls =
+            BTreeSet::from([view.backup.url.as_str(), job.map_or("", |it| it.origin.url.as_str())]);
+        urls.remove("");
+        for url in urls {
+            let check = self.stores.check_ownership(view, url);
+            if let Ok(Ok(Ownership::Superseded)) = tokio::time::timeout(HISTORY_WAIT, check).await {
+                return Err(OperationError::Superseded(view.name.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Fences the source and starts the hub's backup.

@@ -130,9 +130,8 @@ impl BackupService {
             if !self.node.catalog().has_edition(TAKEOVER_SINCE).await? {
                 return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
             }
-            if replaced.is_some_and(|it| {
-                it.backup.url == plan.point.url && it.origin.as_ref().is_none_or(|it| !it.supersedes)
-            }) && !replaces_rehearsal
+            if let Some(old) = replaced.filter(|it| it.backup.url == plan.point.url && !replaces_rehearsal)
+                && !publish::awaits_takeover(old, &self.node.current_hub(&old.name).await?.1).await?
             {
                 return Err(OperationError::RestoreRefused(
                     "a rehearsal cannot replace its own source; give it another name with --as".to_owned(),
