@@ -6,6 +6,7 @@ mod chains;
 mod damage;
 mod formats;
 mod fuzz;
+mod history;
 mod restore_points;
 mod standby;
 mod support;

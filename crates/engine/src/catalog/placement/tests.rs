@@ -418,6 +418,11 @@ fn one_replica_grows_to_three_and_two_stay_while_the_third_node_is_unresponsive(
     assert!(next(&[1], &silent).is_empty() && next(&[1, 2], &silent).is_empty());
     assert_eq!(next(&[1], &Absent::default()), [ids(&[1, 2, 3])]);
     assert_eq!(next(&[1, 2], &Absent::default()), [ids(&[1, 2, 3])]);
+
+    let hubs = &[HubView { replicas_min: 2, origin: Some(Default::default()), ..hub(1, Survive::Host, 3) }];
+    let placements = &[placement(1, 0, &ids(&[1]))];
+    let restored = Cluster { nodes: &nodes, hubs, placements, changing: &changing, absent: &silent };
+    assert_eq!(next_moves(restored, 9).moves[0].nodes, ids(&[1, 2]), "a restored hub needs its minimum");
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod damage;
 mod directory;
 mod disaster;
 mod encryption;
+mod history;
 mod linked;
 mod replace;
 mod store_faults;
