@@ -8,6 +8,7 @@
 
 mod cluster;
 mod compare;
+mod old_archive;
 mod process;
 mod workloads;
 

@@ -49,6 +49,8 @@ pub(crate) enum Comparison {
         #[command(flatten)]
         builds: Builds,
     },
+    /// Plan and restore from a week-old archive in a slow object store
+    OldArchive(crate::old_archive::Options),
     /// The Rust worker, which the other commands start
     #[command(hide = true)]
     Worker { protocol: System, address: String },
@@ -64,6 +66,7 @@ impl Comparison {
             }
             Self::Instructions(options) => instructions::run(&options).await,
             Self::Tables { sequences, builds } => tables::run(&builds, sequences).await,
+            Self::OldArchive(options) => crate::old_archive::run(&options).await,
             Self::Worker { protocol, address } => outlast::run_worker(protocol, &address).await,
         }
     }

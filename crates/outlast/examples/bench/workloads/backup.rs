@@ -14,17 +14,17 @@ const SEQUENCES: usize = 5_000;
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
 
 /// The backup of a server's hub `default`, removed on drop.
-pub(super) struct Backup(PathBuf);
+pub(crate) struct Backup(pub(crate) PathBuf);
 
 impl Backup {
-    pub(super) fn create(server: &Server) -> anyhow::Result<Self> {
+    pub(crate) fn create(server: &Server) -> anyhow::Result<Self> {
         let backup = Self(fresh_directory());
         server.ask(&["backup", "enable", "default", "--to", &backup.url()])?;
         server.ask(&["backup", "create", "default"])?;
         Ok(backup)
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("file://{}", self.0.display())
     }
 

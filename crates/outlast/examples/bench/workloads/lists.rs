@@ -56,7 +56,7 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     Ok(format!("{summary} · counts {rows} rows {time:.1?} · RSS {filled:.0} MiB, {after:.0} after a restart"))
 }
 
-pub(super) async fn fill(server: &Server, instances: usize) -> anyhow::Result<()> {
+pub(crate) async fn fill(server: &Server, instances: usize) -> anyhow::Result<()> {
     let running = Worker::new(&server.grpc).orchestration(quick).start()?;
     let client = Client::new(&server.grpc)?;
     many(instances, 512, |number| {

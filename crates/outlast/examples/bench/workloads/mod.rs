@@ -3,7 +3,7 @@
 //!
 //! Only counts are bounded: a slow machine is not a failure, but an extra commit is.
 
-mod backup;
+pub(crate) mod backup;
 mod cluster;
 mod entity;
 mod event;
@@ -15,7 +15,7 @@ mod hello;
 mod idle;
 mod latency;
 mod link;
-mod lists;
+pub(crate) mod lists;
 mod long;
 mod machine;
 mod payloads;
