@@ -109,10 +109,6 @@ impl Failed {
             .next("fix the cause above; for more detail, run the command again with -v")
     }
 
-    pub fn has_code(&self, code: &Code) -> bool {
-        self.code == code.id
-    }
-
     pub fn not_happened(mut self, text: impl Into<String>) -> Self {
         self.not_happened = text.into();
         self

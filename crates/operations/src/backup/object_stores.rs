@@ -86,9 +86,17 @@ impl ObjectStores {
         archive: &Archive,
         work: impl AsyncFnOnce() -> Result<T, OperationError> + Send + 'static,
     ) -> Result<T, OperationError> {
-        let _pin = self.pin(archive).await;
+        let pin = self.pin(archive).await;
         let _permit = self.stagings.acquire().await;
-        off_runtime(work).await
+        let outcome = off_runtime(work).await;
+        // No listing shows altered bytes, so this reader may be the only one to know.
+        if let Err(OperationError::Archive(error @ archive::Error::Corrupt { .. })) = &outcome
+            && pin.is_some()
+        {
+            let damage = [error.clone()];
+            drop(archive::damage::mark(archive, &damage).await);
+        }
+        outcome
     }
 
     /// Best effort, so that read-only credentials suffice. Without the pin, retention can make a reader fail.

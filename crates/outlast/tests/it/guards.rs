@@ -96,6 +96,7 @@ fn reducing_a_backup_or_replacing_histories_waits_for_a_second_person() {
         refused(&server, command, NEEDS_APPROVAL);
     }
     assert_eq!(audited(&server, "asked").len(), attempts.len());
+    assert!(!scratch.join("store-other").exists(), "a refused change has set up a store");
     assert_eq!(run(&server, "approval list")["approvals"].as_array().map(Vec::len), Some(attempts.len()));
 }
 

@@ -105,7 +105,7 @@ impl Backup {
                 let verified =
                     show_point(api::verify_backup(&name, &source.body()), "verifying", global).await;
                 verified.map_err(|failed| {
-                    let is_damage = failed.has_code(&codes::BACKUP_DAMAGED);
+                    let is_damage = failed.is(&codes::BACKUP_DAMAGED);
                     failed.not_happened(if is_damage {
                         "restore points that need the damaged object are unusable; live data is not affected"
                     } else {

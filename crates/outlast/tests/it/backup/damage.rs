@@ -14,7 +14,8 @@ fn name(object: &Path) -> &str {
 
 #[test]
 fn a_damaged_object_fails_the_restore_which_changes_nothing() {
-    let BackedUp { server, first, store, scratch: _scratch } = BackedUp::start(1, FREQUENT);
+    let BackedUp { server, first, store, scratch: _scratch } =
+        BackedUp::start(1, &[("OUTLAST_BACKUP__INTERVAL", "200ms")]);
     let page = &objects(&store, "pages")[0];
     flip_bit(page);
     let restore = format!("hub restore orders --at {first} --replace --no-preview --yes");
@@ -23,8 +24,7 @@ fn a_damaged_object_fails_the_restore_which_changes_nothing() {
     assert_eq!(instances(&server, "orders"), ["first", "later"]);
     assert!(field(&run(&server, "hub list")["hubs"], "name").iter().all(|name| !name.contains("replaced")));
 
-    // A failed verification is a health finding, and triggers the snapshot that heals the backup.
-    assert!(!refused(&server, "backup verify orders", "OL-6006").contains("nothing was changed"));
+    // The restore has marked the page, so the leader reports it and takes a new snapshot.
     server.ask_until(&["status"], |status| status["warnings"].to_string().contains("OL-6015"));
     create(&server, "orders");
     assert_eq!(run(&server, "backup verify orders")["instances"], 2);
@@ -34,8 +34,7 @@ fn a_damaged_object_fails_the_restore_which_changes_nothing() {
 
 #[test]
 fn a_store_that_loses_objects_is_reported_and_healed() {
-    // Only barriers start uploads and checks, so nothing heals before it is observed.
-    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, &[("OUTLAST_BACKUP__INTERVAL", "1h")]);
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, &[]);
     start(&server, "orders", "second");
     create(&server, "orders");
     let segment = objects(&store, "log").pop().unwrap();
@@ -53,7 +52,8 @@ fn a_store_that_loses_objects_is_reported_and_healed() {
     // Verification covers what only an older restore point needs.
     let page = &objects(&store, "pages")[0];
     flip_bit(page);
-    assert!(refused(&server, "backup verify orders", "OL-6006").contains(name(page)));
+    let output = refused(&server, "backup verify orders", "OL-6006");
+    assert!(output.contains(name(page)) && !output.contains("nothing was changed"), "{output}");
     create(&server, "orders");
     assert_eq!(run(&server, "backup list orders")["archives"][0]["gaps"], json!([]));
 
