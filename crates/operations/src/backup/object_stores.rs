@@ -100,7 +100,7 @@ impl ObjectStores {
     }
 
     /// Best effort, so that read-only credentials suffice. Without the pin, retention can make a reader fail.
-    pub(super) async fn pin(&self, archive: &Archive) -> Pin {
+    pub(super) async fn pin(&self, archive: &Archive) -> Option<Pin> {
         let may_pin = Box::pin(self.may_pin(archive)).await;
         let pin = may_pin.then(|| Pin { archive: archive.clone(), name: hex::encode(self.nonce()) });
         if let Some(pin) = &pin {
