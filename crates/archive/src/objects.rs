@@ -228,7 +228,7 @@ pub struct ClusterRecovery {
     /// The id under which the cluster stores catalog snapshots; empty if it stores none.
     #[prost(string, tag = "6")]
     pub backup_cluster: String,
-    /// The last audit event of the recovered catalog.
+    /// The last audit event that the recovered catalog shares with the lost one.
     #[prost(uint64, tag = "7")]
     pub audit_number: u64,
 }

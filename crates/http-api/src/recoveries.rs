@@ -98,10 +98,12 @@ async fn list(State(app): State<App>) -> Result<JsonBody<RecoveryList>, Problem>
 )]
 async fn show(State(app): State<App>, NumberPath(id): NumberPath) -> Result<JsonBody<Recovery>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let found = receipts(&app).await?.into_iter().find(|it| u64::from(it.id) == id);
-    found
-        .map(JsonBody)
-        .ok_or_else(|| Problem::new(&codes::RECOVERY_NOT_FOUND, format!("there is no recovery {id}")))
+    let node = app.node()?;
+    let found = node.catalog().recoveries().await?.into_iter().find(|it| u64::from(it.id) == id);
+    let job = found
+        .ok_or_else(|| Problem::new(&codes::RECOVERY_NOT_FOUND, format!("there is no recovery {id}")))?;
+    let missed = recovery::missed(app.backup()?.stores(), &job).await?;
+    Ok(JsonBody(Recovery { missed, ..recovery::receipt(&job, &node.last_known_layout()) }))
 }
 
 async fn receipts(app: &App) -> Result<Vec<Recovery>, Problem> {

@@ -11,6 +11,8 @@ operations! {
     fn list_purges(hub: &str) -> PurgeList = GET "/api/v1/hubs/{hub}/purges", query: PurgeListQuery;
     /// Starts a task that restores one instance or entity.
     fn restore_instance(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/restore-instance", body: InstanceRestoreRequest;
+    /// Starts a task that restores what was purged in an interval.
+    fn restore_purged(hub: &str) -> BackupTask = POST "/api/v1/hubs/{hub}/backup/restore-purged", body: PurgedRestoreRequest;
 }
 
 /// Filters purge records.

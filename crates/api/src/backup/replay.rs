@@ -124,7 +124,7 @@ pub struct DiscardedBranch {
     pub archive: String,
     /// Its client requests, including any that were replayed before. Null if the number is unknown.
     pub requests: Option<u64>,
-    /// A shell command that lists them.
+    /// A shell command that replays them.
     pub remedy: String,
 }
 

@@ -175,7 +175,7 @@ impl Entity {
         let hub = &global.hub;
         match self {
             Self::List(list) => list.run(global).await,
-            Self::Restore(restore) => restore.run(global).await,
+            Self::Restore(restore) => restore.run("@", global).await,
             Self::Show { id, local } => {
                 let entity = Client::of(global).send(local.apply(api::show_entity(hub, &id))).await?;
                 hint_age(entity.as_of.as_ref(), global);

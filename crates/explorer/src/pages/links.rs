@@ -101,8 +101,8 @@ fn loss(receipt: &LinkReceipt) -> Markup {
     match receipt.lost {
         Some(0) if receipt.complete => view::badge(Tone::Good, "None"),
         Some(lost) if receipt.complete => view::badge(Tone::Bad, &number(lost)),
+        Some(0) | None => view::unknown(),
         Some(lost) => view::badge(Tone::Bad, &format!("At least {}", number(lost))),
-        None => view::unknown(),
     }
 }
 

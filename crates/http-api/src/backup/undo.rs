@@ -4,13 +4,13 @@
 use api::BackupTask;
 use api::{
     BackupSource, BackupTaskResult, InstanceRestoreRequest, PurgeList, PurgeListQuery, PurgeRecord,
-    ReplayRequest, SCHEMA,
+    PurgedRestoreRequest, ReplayRequest, SCHEMA,
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::id::{EntityId, InstanceId};
 use operations::admin::convert::time;
-use operations::backup::{InstanceRequest, Replay};
+use operations::backup::{InstanceRequest, PurgedRequest, Replay};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -28,6 +28,7 @@ pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
         purges => Need::Hub(Action::Read),
         restore_instance => Need::Hub(Action::Recover),
+        restore_purged => Need::Hub(Action::Recover),
         replay => Need::Node(Action::Recover),
     }
 }
@@ -85,6 +86,34 @@ async fn restore_instance(
     })
 }
 
+/// Starts a task that restores what was purged in an interval.
+///
+/// It overwrites nothing, so repeating it restores only what is still missing.
+#[route(
+    post, path = "/api/v1/hubs/{hub}/backup/restore-purged",
+    tag = "backup", operation_id = "restorePurged",
+    params(("hub" = String, Path)),
+    request_body = PurgedRestoreRequest,
+    responses((status = 202, body = BackupTask))
+)]
+async fn restore_purged(
+    State(app): State<App>,
+    HubPath(hub): HubPath,
+    Json(options): Json<PurgedRestoreRequest>,
+) -> Started {
+    app.allow(Action::Recover, Resource::Hub(&hub))?;
+    let now = app.api.wall();
+    let until = restore_time(options.until.as_deref(), now)?.unwrap_or(now);
+    let Some(since) = restore_time(Some(&options.since), now)?.filter(|since| *since <= until) else {
+        return Err(Problem::new(&codes::BODY_INVALID, "`since` must be a past time before `until`"));
+    };
+    let request = PurgedRequest { hub, since, until, options, by: app.caller()?.name().to_owned() };
+    tasks::start(&app, |service, meter| async move {
+        let purged = Some(service.restore_purged(request, meter).await?);
+        Ok(BackupTaskResult { purged, ..BackupTaskResult::default() })
+    })
+}
+
 /// Starts a task that lists archived client commands and resubmits them.
 ///
 /// Requires the role for all hubs, because the archive can belong to another hub.
@@ -105,14 +134,11 @@ async fn replay(
         BackupSource { at: options.since.take(), from: options.from.take(), archive: options.archive.take() };
     let (selector, until) =
         (selector(&app, &hub, &source)?, restore_time(options.until.as_deref(), app.api.wall())?);
-    if selector.at.is_none() && source.at.or(source.from).or(source.archive).is_some() {
-        return Err(Problem::new(
-            &codes::BODY_INVALID,
-            "`since` must be a time, and `from` and `archive` require it",
-        ));
+    if selector.at.is_none() && source.at.or(source.from).is_some() {
+        return Err(Problem::new(&codes::BODY_INVALID, "`since` must be a time, and `from` requires it"));
     }
-    if options.failover.is_some() && selector.at.is_some() {
-        return Err(Problem::new(&codes::BODY_INVALID, "`failover` and `since` exclude each other"));
+    if options.failover.is_some() && (selector.at.is_some() || selector.archive.is_some()) {
+        return Err(Problem::new(&codes::BODY_INVALID, "`failover` excludes `since` and `archive`"));
     }
     if until.is_some() && until <= selector.at {
         return Err(Problem::new(&codes::BODY_INVALID, "`until` must be later than `since`"));

@@ -61,8 +61,10 @@ impl InstanceRequest {
     }
 
     fn not_exportable(&self, why: NotExportable, at: &str) -> OperationError {
-        let other_ways =
-            "choose another time with --at, or restore a copy of the hub with `outlast hub restore --as`";
+        let other_ways = format!(
+            "choose another time with --at, or restore a copy of the hub: `outlast hub restore {0} --at {at} --as {0:.44}-copy`",
+            self.selector.hub
+        );
         let cause = match why {
             NotExportable::NotFound => {
                 return self.refused(&format!(
@@ -132,7 +134,7 @@ impl InstanceRequest {
                 .record_audit_event(&self.by, audit_event(AdminOp::RestoreInstance, hub.name(), &detail))
                 .await?;
             for reference in payload::references(&encoded).collect::<BTreeSet<_>>() {
-                self.copy_value(hub, table, reference).await?;
+                store_value(hub, &self.id, reference, staged_value(table, reference)?).await?;
             }
             self.submit(hub, Command::ImportInstance(command)).await?;
         }
@@ -147,21 +149,6 @@ impl InstanceRequest {
         })
     }
 
-    async fn copy_value(
-        &self,
-        hub: &Hub,
-        table: &mut StagedTable,
-        reference: Reference,
-    ) -> Result<(), OperationError> {
-        let (apart, mut offset) = (PayloadThresholds { keep: VALUES_TTL, ..PayloadThresholds::default() }, 0);
-        for part in staged_value(table, reference)? {
-            let command = part_of(reference, offset, part, apart);
-            offset += command.part.len();
-            self.submit(hub, command.into()).await?;
-        }
-        Ok(())
-    }
-
     async fn submit(&self, hub: &Hub, command: Command) -> Result<(), OperationError> {
         if let Reply::Refused(refusal) = hub.ask_now(&self.id, command).await? {
             Err(self.conflict(refusal))
@@ -169,6 +156,22 @@ impl InstanceRequest {
             Ok(())
         }
     }
+}
+
+/// Copies a large value to the partition of `id`. If a part is refused, so is the import that refers to it.
+pub(super) async fn store_value(
+    hub: &Hub,
+    id: &InstanceId,
+    reference: Reference,
+    parts: Vec<Bytes>,
+) -> Result<(), OperationError> {
+    let (apart, mut offset) = (PayloadThresholds { keep: VALUES_TTL, ..PayloadThresholds::default() }, 0);
+    for part in parts {
+        let command = part_of(reference, offset, part, apart);
+        offset += command.part.len();
+        hub.ask_now(id, command.into()).await?;
+    }
+    Ok(())
 }
 
 /// The parts of a large value in a staged table.
@@ -232,7 +235,7 @@ impl BackupService {
     ) -> Result<RestorePoint, OperationError> {
         let Some(purge) = hub.purges(Some(&request.id), 1).await?.pop() else {
             return Err(
-                request.refused("no purge of this id is recorded; pass --at with a time at which it existed")
+                request.refused("no purge of this id is recorded; pass --at with a time at which it existed, or undo a purge by filter with --purged-since")
             );
         };
         let at = Timestamp::from(purge.at).minus(Duration::from_nanos(1));

@@ -20,6 +20,7 @@ mod mounts;
 mod object_stores;
 mod preview;
 mod publish;
+mod purged;
 mod repair;
 mod replay;
 pub mod report;
@@ -55,7 +56,9 @@ pub use instance::InstanceRequest;
 pub use manage::{HubBackup, status};
 pub use object_stores::ObjectStores;
 pub(crate) use publish::awaits_takeover;
+pub use purged::PurgedRequest;
 pub use replay::Replay;
+pub(crate) use replay::instance_or_entity;
 pub use setup::{PreparedBackup, set_backup};
 pub use sources::{RestorePoint, Scratch, Selector};
 pub use store::Location;
@@ -123,6 +126,16 @@ impl BackupService {
     pub fn now(&self) -> Timestamp {
         self.node.now()
     }
+}
+
+/// Connects to a location without a node, for reading.
+pub(crate) fn offline_bucket(
+    url: &str,
+    config: &runtime::config::Backup,
+    disk: &dyn platform::Disk,
+) -> Result<archive::Bucket, OperationError> {
+    let store = store::Stores::default().connect(&url.parse()?, config, disk)?;
+    Ok(archive::Bucket { store, edition: BACKUP_SINCE })
 }
 
 /// Refuses while a node may run a release that would skip maintenance commands.

@@ -192,6 +192,7 @@ impl Planner<'_> {
             replaces_ca: self.replaces_ca(),
             groups: std::iter::once(self.old.outcome(self.reports)).chain(outcomes).collect(),
             decisions: undecided.map(|job| job.name.clone()).collect(),
+            missed: Vec::new(),
             merged: self.old.changes.clone(),
             warnings: self.warnings(&layout, jobs, &catalog.run(|rows| catalog::leases(rows))?),
         };
@@ -202,7 +203,8 @@ impl Planner<'_> {
             survivors: self.survivors(),
             last_node: layout.cluster_settings.last_node,
             backup_cluster: catalog.run(|rows| catalog::backup::backups(rows))?.cluster,
-            audit_number: layout.cluster_settings.audit_head.map_or(0, |last| last.number),
+            // Without the plan's own events, whose numbers the lost catalog may have used.
+            audit_number: self.old.layout.cluster_settings.audit_head.map_or(0, |last| last.number),
         };
         let credentials = QueryResult::Credentials(catalog.run(|rows| catalog::credentials(rows))?);
         Ok(Plan {
@@ -229,7 +231,7 @@ impl Planner<'_> {
         );
         warn(
             true,
-            "the latest admin changes may be lost, including revocations: review `outlast credential list` afterwards",
+            "not brought back: writes that only the dead nodes had or queued, and possibly the latest admin changes, including revocations; review `outlast credential list` afterwards",
         );
         warn(
             version < EDITION,
@@ -245,7 +247,7 @@ impl Planner<'_> {
         );
         warn(
             jobs.iter().any(|job| job.loss() != Loss::Impossible),
-            "partitions with possible or certain data loss stay frozen until `outlast recovery decide`",
+            "partitions with possible or certain data loss stay frozen until you decide; `outlast recovery status` shows how",
         );
         warn(
             !jobs.is_empty(),

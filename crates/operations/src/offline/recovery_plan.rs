@@ -6,16 +6,20 @@ use std::sync::Arc;
 use archive::objects::ClusterRecovery;
 use engine::id::NodeId;
 use engine::recovery::Position;
+use futures_util::future::BoxFuture;
 use node::catalog::catalog_cache::CacheFile;
 use peers::Refusal;
 use peers::identity::{ClusterId, Fingerprint};
 use peers::net::{Connector, probe};
-use platform::Clock;
+use platform::{Clock, Disk};
+use runtime::config;
 use runtime::observe::codes;
 use serde::{Deserialize, Serialize};
 
-use super::catalog::CatalogCopy;
+use super::catalog::{Catalog, CatalogCopy};
 use super::document::{self, Binary};
+use crate::backup::offline_bucket;
+use crate::recovery::Recovered;
 
 /// A recovery of one cluster. It contains the catalog's secrets, and possibly a new CA key.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -64,6 +68,9 @@ pub struct Summary {
     pub merged: Vec<String>,
     /// Consequences to review.
     pub warnings: Vec<String>,
+    /// What the backup stores know and the survivors do not.
+    #[serde(default)]
+    pub missed: Vec<api::Omission>,
 }
 
 /// A node that the operator attests can never run again.
@@ -106,6 +113,32 @@ impl Plan {
     /// Where a survivor keeps its previous files, relative to its data directory.
     pub fn quarantine(&self) -> String {
         format!("quarantine/cluster-recovery-{}", self.summary.id)
+    }
+
+    /// Reads the backup stores, and adds what the survivors have missed to the summary.
+    pub fn compare_with_stores<'a>(
+        &'a mut self,
+        config: &'a config::Backup,
+        disk: &'a dyn Disk,
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            let recovered = self.recovered_catalog()?;
+            self.summary.missed = recovered.missed(&|url| offline_bucket(url, config, disk)).await;
+            Ok(())
+        })
+    }
+
+    fn recovered_catalog(&self) -> Result<Recovered, Refusal> {
+        let mut catalog = Catalog::load(&self.catalog.0)?;
+        Ok(Recovered {
+            plan: self.summary.id.clone(),
+            at: self.receipt.0.at.into(),
+            audit_number: self.receipt.0.audit_number,
+            hubs: catalog.layout()?.hubs,
+            backups: catalog.run(|rows| engine::catalog::backup::backups(rows))?,
+            credentials: catalog.run(|rows| engine::catalog::credentials(rows))?,
+            jobs: Vec::new(),
+        })
     }
 
     /// Refuses if a node that was declared dead answers at its peer address.

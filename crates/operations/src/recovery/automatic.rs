@@ -12,7 +12,6 @@ use engine::catalog::HubView;
 use engine::catalog::recovery::{DataLossDecision, RecoveryJob, RecoveryStage, RecoveryStep, Trigger};
 use engine::id::HubId;
 use futures_util::future::{BoxFuture, join_all};
-use node::Node;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::OperationError;
 use runtime::observe::codes;
@@ -20,7 +19,7 @@ use runtime::tasks::Supervisor;
 
 use super::decision::{decision, record};
 use super::plan::plan_for;
-use super::{handler, start, volatile};
+use super::{handler, missed, start, volatile};
 use crate::backup::ObjectStores;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -28,6 +27,8 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const CALLER: &str = "quorum_loss_wait";
 /// The same, when restarts have ended the quorum of a volatile hub.
 pub(super) const VOLATILE_CALLER: &str = "volatile_hub";
+const NEEDS_OPERATOR: &str =
+    "the backup store may know more than the survivors, so the handler cannot decide";
 
 fn has_policy(hub: &HubView) -> bool {
     hub.recovery.is_some() || hub.volatile
@@ -82,7 +83,7 @@ async fn apply_policy(
     let founding = jobs.iter().find(|job| job.hub == hub.id.0 && job.is_founding());
     for job in jobs.iter().filter(|job| job.hub == hub.id.0) {
         if job.stage() == RecoveryStage::AwaitingDecision && job.decision.is_none() {
-            Box::pin(resolve(stores.node(), hub, job)).await?;
+            Box::pin(resolve(stores, hub, job)).await?;
         }
     }
     let mut lost = stores.node().lost_quorums();
@@ -113,12 +114,19 @@ async fn recover(
     Box::pin(start(stores.node(), &plan, by)).await.map(drop)
 }
 
-async fn resolve(node: &Node, hub: &HubView, job: &RecoveryJob) -> Result<(), OperationError> {
-    let answer = match hub.recovery.as_ref().and_then(|it| it.handler.as_ref()) {
+async fn resolve(stores: &ObjectStores, hub: &HubView, job: &RecoveryJob) -> Result<(), OperationError> {
+    if job.blocked == NEEDS_OPERATOR {
+        return Ok(());
+    }
+    let node = stores.node();
+    let mut answer = match hub.recovery.as_ref().and_then(|it| it.handler.as_ref()) {
         Some(handler) => Box::pin(handler::ask(node, hub, job, handler)).await,
         None if job.trigger() == Trigger::Automatic => Ok(decision(api::DataLossDecision::Keep, &job.by)),
         None => return Ok(()),
     };
+    if answer.is_ok() && job.trigger() != Trigger::Automatic && !missed(stores, job).await?.is_empty() {
+        answer = Err(NEEDS_OPERATOR.to_owned());
+    }
     match answer {
         Ok(decision) => record(node, job, DataLossDecision { is_automatic: true, ..decision }).await,
         Err(why) if why == job.blocked => Ok(()),

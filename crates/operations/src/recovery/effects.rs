@@ -10,7 +10,7 @@ use std::time::Duration;
 use api::{BrokenRelation, BrokenRelations};
 use engine::catalog::recovery::RecoveryJob;
 use engine::event::{EventKind, HistoryEvent};
-use engine::id::{EntityId, InstanceId, PartitionId};
+use engine::id::{InstanceId, PartitionId};
 use engine::partition::maintenance::{ChannelRepair, Sequences};
 use engine::partition::view::{EntitiesFilter, InstanceView, InstancesFilter};
 use engine::time::Timestamp;
@@ -20,6 +20,7 @@ use partition::query;
 use prost::Message as _;
 
 use super::relations::{LISTED_MAX, command};
+use crate::backup::instance_or_entity;
 
 const PAGE_ROWS: usize = 500;
 /// Allows for clock skew, and for a message's time in the outbox.
@@ -122,10 +123,7 @@ async fn add_instance(
         for event in page.events.into_iter().filter_map(|it| HistoryEvent::decode(it.event).ok()) {
             let at = event.timestamp.map_or(view.updated, Timestamp::from);
             let Some(text) = target(event, &mut calls) else { continue };
-            let id = EntityId::parse(&text)
-                .map(|it| it.as_instance().clone())
-                .or_else(|_| InstanceId::parse(&text));
-            targets.extend(id.ok().filter(|id| {
+            targets.extend(instance_or_entity(&text).filter(|id| {
                 windows
                     .iter()
                     .any(|(to, window)| *to == id.partition(hub.partitions()).0 && window.contains(&at))

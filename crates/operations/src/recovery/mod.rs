@@ -10,6 +10,7 @@ mod decision;
 mod effects;
 mod handler;
 mod host;
+mod missed;
 mod parked;
 mod plan;
 mod policy;
@@ -20,6 +21,8 @@ mod sealed_logs;
 mod volatile;
 
 pub use decision::decide;
+pub(crate) use missed::Recovered;
+pub use missed::missed;
 pub use parked::{parked_messages, resolve_parked};
 pub use plan::{Plan, plan, start};
 pub use policy::{describe_policy, plan_policies, set_policy};

@@ -83,6 +83,7 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("POST", "/api/v1/hubs/{hub}/parked-messages/resolve", RECOVERY),
     ("GET", "/api/v1/hubs/{hub}/purges", READERS),
     ("POST", "/api/v1/hubs/{hub}/backup/restore-instance", RECOVERY),
+    ("POST", "/api/v1/hubs/{hub}/backup/restore-purged", RECOVERY),
     ("PUT", "/api/v1/hubs/{hub}/link", RECOVERY),
     ("DELETE", "/api/v1/hubs/{hub}/link", RECOVERY),
     ("POST", "/api/v1/hubs/{hub}/link/failover", RECOVERY),

@@ -3,6 +3,7 @@
 mod config;
 pub(crate) mod diff;
 mod expire;
+pub(crate) mod omissions;
 pub(crate) mod progress;
 pub(super) mod replay;
 pub(crate) mod source;

@@ -1,10 +1,12 @@
 //! `outlast backup replay`: lists archived client commands and resubmits them.
 
-use api::{ReplayKind, ReplayOutcome, ReplayReceipt, ReplayRequest};
+use std::collections::BTreeMap;
+
+use api::{Omission, ReplayKind, ReplayOutcome, ReplayReceipt, ReplayRequest};
 use clap::Args;
 
 use super::source::Location;
-use super::{is_table, progress};
+use super::{is_table, omissions, progress};
 use crate::args::{Global, choice};
 use crate::client::Client;
 use crate::commands::consent::Consent;
@@ -13,6 +15,8 @@ use crate::output::{self, Column, Document, cell, column};
 
 const KINDS: &[&str] =
     &["start", "raise", "signal", "suspend", "resume", "terminate", "restart", "rewind", "purge"];
+/// A confirmation names ranges instead of more positions than this.
+const POSITIONS_MAX: usize = 10_000;
 
 /// Arguments of `outlast backup replay`.
 #[derive(Debug, Args)]
@@ -20,7 +24,7 @@ pub(crate) struct Replay {
     /// Task hub name
     #[arg(value_name = "HUB")]
     name: String,
-    /// Only commands after this time [default: the point to which the hub was restored]
+    /// Only commands after this time [default: what the last restore or recovery rolled back]
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
     /// Only commands up to this time [default: the end of the archive]
@@ -100,16 +104,34 @@ impl Selection {
         let pending = first.commands.iter().filter(|it| it.outcome == ReplayOutcome::Pending);
         let positions: Vec<_> = pending.map(|it| it.position.clone()).collect();
         if self.dry_run || !request.dry_run || positions.is_empty() {
-            return show(&first, global);
+            return show(&first, global).map(|exit| if self.dry_run { Exit::Done } else { exit });
         }
         if is_table(global) {
             show(&first, global)?;
         }
         self.consent.check(&format!("resubmit {} commands to task hub {:?}", positions.len(), first.hub))?;
         // Submits exactly what the operator saw, although the archive may have grown.
+        let positions = match positions.len() {
+            ..=POSITIONS_MAX => positions,
+            _ if request.positions.is_empty() => as_ranges(&positions),
+            _ => request.positions.clone(),
+        };
         let confirmed = ReplayRequest { since: first.since.clone(), positions, dry_run: false, ..request };
-        show(&send(hub, &confirmed, global).await?, global)
+        let mut receipt = send(hub, &confirmed, global).await?.value;
+        // The positions have hidden what the first listing could not replay.
+        receipt.commands.extend(first.commands.iter().filter(|it| it.error.is_some()).cloned());
+        receipt.complete &= first.complete;
+        (receipt.unsupported, receipt.other_kinds) = (first.value.unsupported, first.value.other_kinds);
+        let mut receipt = Document::new(receipt);
+        receipt.annotate("schema", api::SCHEMA);
+        show(&receipt, global)
     }
+}
+
+/// For each log, the range through its last position.
+fn as_ranges(positions: &[String]) -> Vec<String> {
+    let last: BTreeMap<_, _> = positions.iter().filter_map(|it| it.rsplit_once('.')).collect();
+    last.into_iter().map(|(log, index)| format!("{log}.0-{index}")).collect()
 }
 
 async fn send(
@@ -124,7 +146,26 @@ async fn send(
 
 fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Failed> {
     output::show_list(receipt, "commands", &receipt.commands, COLUMNS, global)?;
-    global.hint(&format!("archive {} is complete through {}", receipt.archive, receipt.archived_through));
+    let unsupported = Vec::from_iter(receipt.unsupported.iter().map(|it| Omission {
+        problem: format!("{} {} {} {} {}", it.position, it.at, it.kind, it.id, it.name),
+        remedy: None,
+    }));
+    let left_out = Vec::from_iter(receipt.left_out.iter().map(|it| Omission {
+        problem: match it.requests {
+            Some(count) => format!("{count} requests in archive {}", it.archive),
+            None => format!("an unknown number of requests in archive {}", it.archive),
+        },
+        remedy: Some(it.remedy.clone()),
+    }));
+    omissions::print("Left out, because an earlier restore or recovery discarded them", &left_out, global)?;
+    let title =
+        format!("Incomplete: {} requests cannot be replayed; send them again yourself", unsupported.len());
+    omissions::print(&title, &unsupported, global)?;
+    omissions::print("Incomplete: an unknown number of requests is missing", &receipt.unknown, global)?;
+    receipt.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
+    if receipt.unknown.is_empty() {
+        global.hint(&format!("the backup is complete through {}", receipt.archived_through));
+    }
     if receipt.other_kinds > 0 {
         global.hint(&format!(
             "commands of other kinds that were left out: {}; select them with --kind",
@@ -139,5 +180,5 @@ fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Fail
             Exit::Failure
         });
     }
-    Ok(Exit::Done)
+    Ok(if receipt.unknown.is_empty() && unsupported.is_empty() { Exit::Done } else { Exit::Failure })
 }

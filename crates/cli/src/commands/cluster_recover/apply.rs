@@ -81,6 +81,9 @@ fn next_steps(summary: &Summary, node: &str, data: &Path) -> String {
     );
     steps.push(format!("start each survivor, without --join:  outlast serve --data {}", text::quoted(data)));
     steps.push("watch the partitions recover:  outlast recovery status".to_owned());
+    steps.extend(summary.missed.iter().filter_map(|it| {
+        Some(format!("{}:  {}", cell::plain(&it.problem), cell::plain(it.remedy.as_ref()?)))
+    }));
     steps.extend(
         summary
             .decisions

@@ -64,7 +64,7 @@ pub(crate) struct MakePlan {
     /// Plan file to write. It contains the catalog's secrets [default: only show the plan]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Configuration file of a node, for `peers.proxy`
+    /// Configuration file of a node, for `peers.proxy` and access to the backup stores
     #[arg(long, env = "OUTLAST_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -106,8 +106,11 @@ impl MakePlan {
             .collect::<Result<Vec<_>, _>>()?;
         let request =
             Request { dead: self.dead, abandon: self.abandon, accept_single_copy: self.accept_single_copy };
-        let plan = offline::plan(&reports, &request, &Platform::real()).map_err(|it| refused(None, &it))?;
-        if check_dead(&plan, self.config.as_deref(), global)? != Exit::Done {
+        let mut plan =
+            offline::plan(&reports, &request, &Platform::real()).map_err(|it| refused(None, &it))?;
+        if check_dead(&plan, self.config.as_deref(), global)? != Exit::Done
+            || compare_with_stores(&mut plan, self.config.as_deref(), global)? != Exit::Done
+        {
             return Ok(Exit::Interrupted);
         }
         if let Some(out) = &self.out {
@@ -115,11 +118,18 @@ impl MakePlan {
         }
         text::show(json!(plan.summary), (&plan.summary.id, &text::plan(&plan.summary, global)), global)?;
         global.hint(&match &self.out {
-            Some(out) => format!(
-                "\nnothing was changed yet. Keep the plan secret, and run on every survivor:\n  \
-                 outlast cluster recover apply --data DIR --plan {}",
-                text::quoted(out)
-            ),
+            Some(out) => {
+                let local = self.data.iter().map(|it| format!(" --data {}", text::quoted(it)));
+                let remote =
+                    self.report.first().map(|_| "  # on each other machine, with its --data".to_owned());
+                let lines = local
+                    .chain(remote)
+                    .map(|it| format!("\n  outlast cluster recover apply --plan {}{it}", text::quoted(out)));
+                format!(
+                    "\nnothing was changed yet. Keep the plan secret, and run on every survivor:{}",
+                    String::from_iter(lines)
+                )
+            }
             None => "\nnothing was changed. To use this plan, write it with --out FILE".to_owned(),
         });
         Ok(Exit::Done)
@@ -142,6 +152,17 @@ fn check_dead(plan: &Plan, config: Option<&Path>, global: &Global) -> Result<Exi
     global.hint("checking that no dead node answers");
     ask(async {
         plan.check_dead(&Connector::new(proxy), &Platform::real().clock)
+            .await
+            .map_err(|it| refused(None, &it))?;
+        Ok(Exit::Done)
+    })
+}
+
+fn compare_with_stores(plan: &mut Plan, config: Option<&Path>, global: &Global) -> Result<Exit, Failed> {
+    let settings = config::load(config::loader(Profile::Serve, config)?)?.config.backup;
+    global.hint("comparing with the backup stores");
+    ask(async {
+        plan.compare_with_stores(&settings, &*Platform::real().disk)
             .await
             .map_err(|it| refused(None, &it))?;
         Ok(Exit::Done)

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::args::{Form, Global};
+use crate::commands::backup::omissions;
 use crate::failed::Failed;
 use crate::output::{self, Column, Document, FormatOptions, cell, column};
 
@@ -69,7 +70,7 @@ pub(super) fn plan(summary: &Summary, global: &Global) -> String {
         text.extend((!lines.is_empty()).then(|| format!("\n{title}:\n")));
         text.extend(lines.iter().map(|line| format!("  - {}\n", cell::plain(line))));
     }
-    text
+    text + &omissions::text(omissions::MISSED, &summary.missed)
 }
 
 /// A path as one shell word.

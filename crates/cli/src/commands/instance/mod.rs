@@ -7,6 +7,7 @@ mod act;
 mod bulk;
 mod filter;
 pub(super) mod local;
+mod purged;
 pub(super) mod queue;
 mod read;
 pub(super) mod restore;
@@ -57,7 +58,7 @@ pub(crate) enum Instance {
     Purge(act::Purge),
     /// List recent purges by id and entity deletions, with caller and time
     Purges(restore::Purges),
-    /// Restore an instance or entity from the backup
+    /// Restore an instance or entity from the backup, or undo a bulk purge
     Restore(restore::Restore),
 }
 
@@ -78,7 +79,7 @@ impl Instance {
             Self::Terminate(terminate) => terminate.run(global).await,
             Self::Purge(purge) => purge.run(global).await,
             Self::Purges(purges) => purges.run(global).await,
-            Self::Restore(restore) => restore.run(global).await,
+            Self::Restore(restore) => restore.run("", global).await,
         }
     }
 }

@@ -24,7 +24,17 @@ pub(crate) struct Purges {
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     /// Instance id, or entity id: @name@key
-    id: String,
+    #[arg(required_unless_present = "purged_since")]
+    id: Option<String>,
+    /// Instead of one id, restore everything that was purged or deleted since this time, other than by retention
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["id", "at", "from", "archive", "replace"])]
+    purged_since: Option<String>,
+    /// With --purged-since: only purges up to this time [default: now]
+    #[arg(long, value_name = "TIME", conflicts_with = "id")]
+    purged_until: Option<String>,
+    /// With --purged-since: only ids with this prefix
+    #[arg(long, conflicts_with = "id")]
+    prefix: Option<String>,
     /// Restore point, such as 2027-01-05T09:00:00Z or "10m ago" [default: just before its last recorded purge]
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
@@ -74,8 +84,15 @@ impl Purges {
 }
 
 impl Restore {
-    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { id, at, location: Location { from, archive }, replace, dry_run, consent } = self;
+    /// `kind` is what all ids of the command start with: `@` for entities.
+    pub(crate) async fn run(self, kind: &str, global: &Global) -> Result<Exit, Failed> {
+        let Self { id, at, location: Location { from, archive }, replace, dry_run, consent, .. } = self;
+        let Some(id) = id else {
+            let (since, prefix) = (self.purged_since.unwrap_or_default(), self.prefix.unwrap_or_default());
+            let prefix = format!("{kind}{}", prefix.strip_prefix(kind).unwrap_or(&prefix));
+            let request = api::PurgedRestoreRequest { since, until: self.purged_until, prefix, dry_run };
+            return super::purged::run(request, consent, global).await;
+        };
         let source = api::BackupSource { at, from, archive };
         let mut request =
             api::InstanceRestoreRequest { id, source, replace, dry_run: dry_run || !consent.is_given() };
@@ -96,13 +113,17 @@ impl Restore {
         output::show(&result, fields, global)?;
         if !result.children.is_empty() {
             global.hint(&format!(
-                "sub-orchestrations are not included; restore purged ones with --at {}",
-                result.at
+                "sub-orchestrations are not included; restore purged ones with --at {0}, or preview all later purges: \
+                 outlast instance restore --hub {1} --purged-since {0} --dry-run",
+                result.at, global.hub
             ));
         }
         if result.status == Some(api::Status::Suspended) {
-            global
-                .hint("`outlast instance resume` continues it, and repeats all work after the restore point");
+            global.hint(&format!(
+                "to continue it, which repeats all work after the restore point: outlast instance resume --hub {} -- {}",
+                global.hub,
+                api::shell_word(&result.id)
+            ));
         }
         global.hint(if result.restored { "restored" } else { "dry run: nothing was changed" });
         Ok(Exit::Done)

@@ -7,6 +7,7 @@ use runtime::observe::codes;
 use super::receipts;
 use crate::args::Global;
 use crate::client::Client;
+use crate::commands::backup::omissions;
 use crate::commands::backup::source::Source;
 use crate::commands::hint_dry_run;
 use crate::commands::restore::Review;
@@ -68,7 +69,10 @@ impl Decide {
             }
             (DataLossDecision::Keep, _) if is_open => {
                 if !review.consent.is_given() {
-                    global.hint(&receipts::partitions_text(&job.partitions));
+                    global.hint(
+                        &(receipts::partitions_text(&job.partitions)
+                            + &omissions::text(omissions::MISSED, &job.missed)),
+                    );
                 }
                 let loss = cell::plain(&job.data_loss);
                 review.consent.check(&format!("resume task hub {name:?}, in which data loss is {loss}"))?;

@@ -4,8 +4,8 @@ use api::{AffectedMessages, MessageFate, RecoveredPartition, RecoveryStage};
 
 use crate::args::Global;
 use crate::client::Client;
-use crate::commands::backup::is_table;
 use crate::commands::backup::progress::follow_job;
+use crate::commands::backup::{is_table, omissions};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
@@ -45,6 +45,7 @@ pub(super) async fn print(receipt: &Document<api::Recovery>, global: &Global) ->
         output::print(&partitions_text(&receipt.partitions))?;
         relations.iter().try_for_each(|it| output::print(&relations_text(it)))?;
     }
+    omissions::print(omissions::MISSED, &receipt.missed, global)?;
     if let Some(next) = &receipt.next {
         global.hint(&format!("next: {}", cell::plain(next)));
     }

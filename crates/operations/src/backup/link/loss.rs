@@ -97,7 +97,7 @@ impl BackupService {
             let (mut requests, mut note, meter) = (Vec::new(), String::new(), Meter::default());
             for (partition, window) in (0..).zip(cut.into_iter().zip(ends)) {
                 let scanned =
-                    for_each_applied((&archive, partition), window, &scratch, &meter, &mut |applied, _| {
+                    for_each_applied((&archive, partition), window, &scratch, &meter, &mut |applied| {
                         requests.extend(client_request(
                             (partition, applied.index),
                             applied.at,

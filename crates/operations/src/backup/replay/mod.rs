@@ -1,30 +1,39 @@
 //! Resubmits archived client commands, typically those that a restore rolled back.
 //!
-//! All commands are collected before the first is sent, so a damaged archive changes nothing. Each is sent with a
-//! request id made from its archive position, which lets the hub drop a repeat within the deduplication window.
+//! All commands are collected before the first is sent. Each keeps its idempotency key, or gets one made from its
+//! archive position. The hub remembers keys only briefly, so its own archive shows which it has seen before.
 
+mod ancestry;
+mod log;
 mod scan;
+mod submit;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use api::{ReplayOutcome, ReplayReceipt, ReplayRequest};
+use api::{DiscardedBranch, Omission, ReplayOutcome, ReplayReceipt, ReplayRequest};
+use archive::show_time;
 use archive::stage::Meter;
-use archive::{Archive, Timeline, show_time};
-use engine::catalog::backup::CutPoint;
 use engine::catalog::{AdminOp, HubView};
-use engine::partition::command::{Command, RequestId};
-use engine::partition::effect::{Refusal, Reply};
-use engine::partition::maintenance::Barrier;
+use engine::limits::REQUEST_WINDOW_SECONDS;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::Hub;
 use node::catalog::access::audit_event;
-use partition::messages::Unavailable;
 use procedures::OperationError;
 
-use self::scan::{Found, Scan};
+use self::ancestry::{Bound, Span, reach};
+use self::log::{Coverage, HubLog};
+pub(super) use self::log::{Logged, Visitor};
+pub(crate) use self::scan::instance_or_entity;
+use self::scan::{Found, Scan, Tally};
 pub(super) use self::scan::{client_request, for_each_applied};
-use super::{BackupService, Selector, require_edition};
+use self::submit::{Spool, submit_pending};
+use super::{BackupService, Selector, off_runtime, require_edition};
+
+/// Positions that an audit event names.
+const AUDITED_MAX: usize = 100;
 
 /// An authorized request to replay.
 #[derive(Debug, Clone)]
@@ -50,139 +59,202 @@ impl BackupService {
             require_edition(&self.node).await?;
             let Replay { selector, options, by, .. } = &request;
             let (target, hub) = self.node.current_hub(options.into.as_ref().unwrap_or(&selector.hub)).await?;
-            if !options.dry_run
-                && hub.maintenance_of_all().await?.iter().any(|it| !it.state.freezes.is_empty())
-            {
-                return Err(OperationError::RestoreRefused(format!(
-                    "task hub {0:?} is frozen; run `outlast hub thaw {0}` first",
-                    target.name
-                )));
+            if !options.dry_run {
+                require_thawed(&hub).await?;
             }
-            let (archive, start) = match options.failover {
-                Some(id) => Box::pin(self.failover_cut(&selector.hub, id)).await?,
-                None => self.replay_start(selector).await?,
-            };
-            let hubs = self.node.catalog().hubs().await?;
-            if let Some(writer) =
-                hubs.iter().find(|it| it.deleted.is_none() && it.backup.archive == archive.id)
-            {
-                // If the upload fails, the receipt shows where the archive ends.
-                drop(Box::pin(self.create(&writer.name, Barrier::default())).await);
+            let (log, mut window) = Box::pin(self.window(&request, &meter)).await?;
+            let mut other = None;
+            if options.into.is_some() || selector.from.is_some() {
+                let own = other.insert(Box::pin(self.hub_log(&target.name, None, &meter)).await?);
+                own.ancestry.0.extend(log.ancestry.0.iter().cloned());
             }
-            let mut timeline = Timeline::load(&archive).await?;
-            let end = timeline.cut(None).await?;
-            // An owner that never returns leaves requests beyond the last consistent cut.
-            let ends = match options.failover {
-                Some(_) => timeline.ends().await?,
-                None => end.points.iter().map(|point| point.index).collect(),
-            };
-            let (mut scan, scratch) = (Scan::new(request.clone(), archive.clone(), meter), self.scratch());
-            let work = async move || {
-                for (partition, (start, end)) in (0..).zip(start.iter().zip(ends)) {
-                    scan.read_partition(partition, *start, end, &scratch).await?;
-                }
-                Ok(scan)
-            };
-            let Scan { mut found, other_kinds, .. } = self.stores.staging(&archive, work).await?;
+            let own = other.as_ref().unwrap_or(&log);
+            let kept = own.ancestry.leading_to(&own.current);
+            if selector.at.is_some() && selector.archive.is_none() {
+                let covered = [&window[..], if options.again { &[] } else { &kept }].concat();
+                window.extend(log.ancestry.beyond(&window[0].archive, &covered));
+            }
+            let (scan, coverage) = Box::pin(self.collect(&request, &log, &mut window, &kept)).await?;
+            let Scan { mut found, mut spool, mut receipt, .. } = scan;
+            (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
+            (receipt.archived_through, receipt.unknown) = (show_time(coverage.through), coverage.unknown);
             found.sort_by_key(|it| it.at);
-            for command in found.iter_mut().filter(|it| !options.again && contains(&target, &archive, it)) {
-                command.listed.outcome = ReplayOutcome::Present;
+            if !options.again
+                && let Err(why) = Box::pin(self.mark_repeats(own, &target, &mut found, options)).await
+            {
+                receipt.warnings.push(format!(
+                    "a request that was retried or replayed over ten minutes ago would take effect twice: {why}"
+                ));
+            }
+            if let Some(id) = options.failover {
+                Box::pin(self.add_unlogged(&request, id, &mut receipt)).await?;
+            } else if request.is_default_window() {
+                receipt.left_out = Box::pin(left_out(&request, &log, &window)).await?;
             }
             if !options.dry_run {
-                let mut pending: Vec<_> =
-                    found.iter_mut().filter(|it| it.listed.outcome == ReplayOutcome::Pending).collect();
-                let positions: Vec<_> = pending.iter().map(|it| it.listed.position.as_str()).collect();
-                let detail = format!(
-                    "{} commands of archive {}: {}",
-                    positions.len(),
-                    archive.id,
-                    positions.join(" ")
-                );
-                self.node
-                    .catalog()
-                    .record_audit_event(by, audit_event(AdminOp::ReplayBackup, &target.name, &detail))
-                    .await?;
-                submit_all(&hub, &archive.id, &mut pending).await;
+                let event =
+                    audit_event(AdminOp::ReplayBackup, &target.name, &audit_detail(&receipt.archive, &found));
+                self.node.catalog().record_audit_event(by, event).await?;
+                let work = async move || {
+                    submit_pending(&hub, &mut found, &mut spool, &meter).await;
+                    found
+                };
+                found = off_runtime(work).await;
             }
-            Ok(ReplayReceipt {
-                hub: target.name,
-                archive: archive.id,
-                since: selector.at.map(show_time),
-                archived_through: show_time(end.at),
-                other_kinds,
-                commands: found.into_iter().map(|it| it.listed).collect(),
-                ..ReplayReceipt::default()
-            })
+            receipt.commands = found.into_iter().map(|it| it.listed).collect();
+            let has_failed = receipt.commands.iter().any(|it| it.error.is_some());
+            receipt.complete = !has_failed && receipt.unknown.is_empty() && receipt.unsupported.is_empty();
+            Ok(receipt)
         })
     }
 
-    /// The archive, and the position in each partition after which to read it.
-    async fn replay_start(&self, selector: &Selector) -> Result<(Archive, Vec<CutPoint>), OperationError> {
-        if selector.at.is_some() {
-            let point = self.restore_point(selector).await?;
-            return Ok((point.archive, point.cut.points));
+    /// The hub's archives, and at least one span. A window that starts at a time has only its first.
+    async fn window(
+        &self,
+        request: &Replay,
+        meter: &Arc<Meter>,
+    ) -> Result<(HubLog<'_>, Vec<Span>), OperationError> {
+        let Selector { hub, from, archive, at } = &request.selector;
+        if at.is_some() {
+            let point = self.restore_point(&request.selector).await?;
+            let log = self.hub_log(hub, Some(&point.url), meter).await?;
+            return Ok((log, vec![Span::rest(&point.archive.id, Bound::at(&point.cut.points))]));
         }
-        let Some(origin) = self.node.current_hub(&selector.hub).await?.0.origin else {
-            return Err(OperationError::RestoreRefused(format!(
-                "task hub {:?} was not restored from a backup; pass --since to choose the window",
-                selector.hub
-            )));
+        let log = self.hub_log(hub, from.as_deref(), meter).await?;
+        let window = if let Some(id) = request.options.failover {
+            let (archive, cut) = self.failover_cut(hub, id).await?;
+            vec![Span::rest(&archive.id, Bound::at(&cut))]
+        } else if let Some(archive) = archive {
+            let kept = log.ancestry.leading_to(&log.current);
+            if log.ancestry.0.iter().all(|it| it.archive != *archive && it.parent != *archive) {
+                return Err(OperationError::RestoreRefused(format!(
+                    "task hub {hub:?} has no archive {archive:?}; see `outlast backup list {hub}`"
+                )));
+            }
+            vec![Span::rest(archive, reach(&kept, archive))]
+        } else {
+            log.ancestry.rolled_back(&log.current, &[]).ok_or_else(|| {
+                OperationError::RestoreRefused(format!(
+                    "task hub {hub:?} was not restored from a backup or resumed after data loss; pass --since to choose the window"
+                ))
+            })?
         };
-        Ok((self.stores.bucket(&origin.url)?.open(&origin.archive).await?.0, origin.cut))
+        Ok((log, window))
     }
-}
 
-/// Whether the hub's state includes the original: the hub wrote it, or was restored to a later point of its archive.
-fn contains(hub: &HubView, archive: &Archive, command: &Found) -> bool {
-    let origin = hub.origin.as_ref().filter(|origin| origin.archive == archive.id);
-    let restored_to = origin.and_then(|origin| origin.cut.get(command.partition as usize));
-    hub.backup.archive == archive.id || restored_to.is_some_and(|point| command.index <= point.index)
-}
-
-/// Stops at the first unconfirmed command, so that no later one overtakes it.
-async fn submit_all(hub: &Hub, archive: &str, commands: &mut [&mut Found]) {
-    for found in commands {
-        (found.listed.outcome, found.listed.error) = match submit(hub, archive, found).await {
-            Ok(Reply::Refused(refusal)) => (ReplayOutcome::Refused, Some(explain(refusal))),
-            Ok(reply) if took_effect(&reply) => (ReplayOutcome::Applied, None),
-            Ok(_) => (ReplayOutcome::Unchanged, None),
-            Err(why) => (ReplayOutcome::Unknown, Some(why.to_string())),
-        };
-        if found.listed.outcome == ReplayOutcome::Unknown {
-            return;
+    /// Reads the window. The default one grows past each restore that turns out never to have been thawed.
+    async fn collect(
+        &self,
+        request: &Replay,
+        log: &HubLog<'_>,
+        window: &mut Vec<Span>,
+        kept: &[Span],
+    ) -> Result<(Scan, Coverage), OperationError> {
+        let mut unused = Vec::new();
+        loop {
+            let scan =
+                Scan::new(request.clone(), &window[0].archive, kept.to_vec(), Spool::new(self.scratch()))?;
+            let (scan, coverage) = log.read(window, request.until, scan).await?;
+            unused.extend_from_slice(&coverage.unused);
+            match log.ancestry.rolled_back(&log.current, &unused) {
+                Some(wider) if request.is_default_window() && wider != *window => *window = wider,
+                Some(_) | None => return Ok((scan, coverage)),
+            }
         }
     }
-}
 
-async fn submit(hub: &Hub, archive: &str, found: &Found) -> Result<Reply, Unavailable> {
-    let mut command = found.command.clone();
-    if let Some(request) = command.request_mut() {
-        *request =
-            Some(RequestId { source: format!("replay:{archive}:{}", found.listed.position), counter: 0 });
+    /// Settles the commands that the receiving hub has applied under their keys. Fails if it may have missed some.
+    async fn mark_repeats(
+        &self,
+        own: &HubLog<'_>,
+        target: &HubView,
+        found: &mut [Found],
+        options: &ReplayRequest,
+    ) -> Result<(), OperationError> {
+        let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(()) };
+        self.stores.archive_of(target)?;
+        let keys: BTreeMap<_, _> =
+            found.iter().filter(|it| it.is_pending()).map(|it| (it.key, None)).collect();
+        let (spans, _) = own.kept_since(since).await?;
+        let (Tally { keys, .. }, mut coverage) = own.read(&spans, None, Tally { keys, requests: 0 }).await?;
+        let remembered = self.now().minus(Duration::from_secs(REQUEST_WINDOW_SECONDS));
+        for command in found.iter_mut().filter(|it| it.is_pending()) {
+            command.listed.outcome = match keys.get(&command.key).copied().flatten() {
+                // The hub would repeat its first answer.
+                Some(at) if at > remembered && !options.dry_run => ReplayOutcome::Applied,
+                Some(_) => ReplayOutcome::Present,
+                None => ReplayOutcome::Pending,
+            };
+        }
+        let gap = coverage.unknown.pop().filter(|_| since <= remembered);
+        gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it.problem)))
     }
-    // The original could replace only an older instance. A newer one is typically the client's own retry.
-    if let Command::StartOrchestration(start) = &mut command
-        && start.reuse.is_some()
-        && hub.instance(&found.id, false).await?.is_none_or(|existing| existing.created >= found.at)
-    {
-        start.reuse = None;
+
+    /// Adds what only the old owner can report of a failover: its queued writes, and whether its archive is complete.
+    async fn add_unlogged(
+        &self,
+        request: &Replay,
+        id: u64,
+        receipt: &mut ReplayReceipt,
+    ) -> Result<(), OperationError> {
+        let (hub, options) = (&request.selector.hub, &request.options);
+        let mut failover = self.link_receipt(hub, id).await?;
+        failover.lost_requests.retain(|it| {
+            it.position.starts_with("queued:")
+                && options.positions.is_empty()
+                && (options.instances.is_empty() || options.instances.contains(&it.id))
+        });
+        receipt.unsupported.extend(failover.lost_requests);
+        let remedy = Some(format!("outlast link receipt {hub} {id}"));
+        receipt.unknown.extend(failover.note.map(|problem| Omission { problem, remedy }));
+        Ok(())
     }
-    hub.ask_now(&found.id, command).await
 }
 
-fn took_effect(reply: &Reply) -> bool {
-    matches!(reply, Reply::Done | Reply::Started { .. } | Reply::Purged { count: 1.. })
+impl Replay {
+    fn is_default_window(&self) -> bool {
+        self.selector.at.is_none() && self.selector.archive.is_none() && self.options.failover.is_none()
+    }
 }
 
-fn explain(refusal: Refusal) -> String {
-    let texts = [
-        (Refusal::InstanceNotFound, "the instance does not exist"),
-        (Refusal::InstanceExists, "an instance with this id exists"),
-        (Refusal::NotEnded, "the instance has not ended"),
-        (Refusal::NotFailed, "the instance has not failed"),
-    ];
-    texts
-        .iter()
-        .find(|(known, _)| *known == refusal)
-        .map_or_else(|| format!("{refusal:?}"), |(_, text)| (*text).to_owned())
+pub(super) async fn require_thawed(hub: &Hub) -> Result<(), OperationError> {
+    let (name, statuses) = (hub.name(), hub.maintenance_of_all().await?);
+    let mut reasons = statuses.iter().flat_map(|it| &it.state.freezes).peekable();
+    if reasons.peek().is_none() {
+        return Ok(());
+    }
+    let next = match reasons.find_map(|it| engine::catalog::recovery::RecoveryJob::frozen_by(it)) {
+        Some(id) => format!("`outlast recovery show {id}` gives the next step"),
+        None => format!("run `outlast hub thaw {name}` first"),
+    };
+    Err(OperationError::RestoreRefused(format!("task hub {name:?} is frozen; {next}")))
+}
+
+/// Counts the requests of the branches that neither the hub nor the window contains.
+async fn left_out(
+    request: &Replay,
+    log: &HubLog<'_>,
+    window: &[Span],
+) -> Result<Vec<DiscardedBranch>, OperationError> {
+    let (covered, mut branches) = ([window, &log.ancestry.leading_to(&log.current)].concat(), Vec::new());
+    for span in log.ancestry.beyond(&window[0].archive, &covered) {
+        let (tally, coverage) = log.read(std::slice::from_ref(&span), None, Tally::default()).await?;
+        let requests = coverage.unknown.is_empty().then_some(tally.requests);
+        let (hub, archive) = (&request.selector.hub, api::shell_word(&span.archive));
+        let remedy = format!("outlast backup replay {hub} --archive {archive}");
+        branches.extend((requests != Some(0)).then_some(DiscardedBranch {
+            archive: span.archive,
+            requests,
+            remedy,
+        }));
+    }
+    Ok(branches)
+}
+
+fn audit_detail(archive: &str, found: &[Found]) -> String {
+    let positions =
+        Vec::from_iter(found.iter().filter(|it| it.is_pending()).map(|it| it.listed.position.as_str()));
+    let (named, others) = positions.split_at(positions.len().min(AUDITED_MAX));
+    let last = others.last().map(|it| format!(" ... {it}")).unwrap_or_default();
+    format!("{} commands of archive {archive}: {}{last}", positions.len(), named.join(" "))
 }

@@ -3,132 +3,235 @@
 //! A log also holds commands that were refused, and retries that were deduplicated. Only applying an entry tells
 //! them apart, so the scan replays the log on a staged table. That table also supplies the large values.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
-use api::{ReplayKind, ReplayOutcome, ReplayedCommand};
+use api::{ReplayKind, ReplayOutcome, ReplayReceipt, ReplayedCommand};
 use archive::link::LostRequest;
-use archive::stage::{Entries, Meter, Source, StagedTable};
-use archive::{Archive, show_time};
+use archive::stage::salvage::LogScan;
+use archive::stage::{Meter, StagedTable};
+use archive::{Archive, Error, show_time};
 use engine::catalog::backup::CutPoint;
 use engine::event::EventKind;
 use engine::id::{EntityId, InstanceId};
-use engine::partition::command::{Command, DeleteEntity, Purge};
-use engine::partition::effect::Effect;
-use engine::partition::view;
+use engine::partition::collections::Verb;
+use engine::partition::command::{Command, DeleteEntity, Purge, RequestId};
 use engine::payload::{self, Reference};
 use engine::time::Timestamp;
+use futures_util::future::{LocalBoxFuture, ready};
 use procedures::OperationError;
+use runtime::observe::codes;
 
-use super::{Replay, took_effect};
+use super::ancestry::Span;
+use super::submit::Spool;
+use super::{Logged, Replay, Visitor};
 use crate::backup::Scratch;
 use crate::backup::instance::staged_value;
 
-/// Bounds on what one replay holds in memory.
-const COMMANDS_MAX: usize = 10_000;
-const BYTES_MAX: usize = 128 << 20;
+const UNVERIFIED: &str =
+    "no intact snapshot precedes some of the requests, so their originals may have been refused";
 /// The other kinds stop, repeat or delete work, and are often the very mistake that a restore undid.
 const DEFAULT_KINDS: &[ReplayKind] = &[ReplayKind::Start, ReplayKind::Raise, ReplayKind::Signal];
 
-/// A selected command, with its large values in place.
+/// A hash of a request's id and content. Retries and replays of one request share it.
+pub(super) type Key = [u8; 32];
+
+fn key_of(command: &mut Command) -> Option<Key> {
+    let fingerprint = command.fingerprint();
+    let RequestId { source, counter } = command.request_mut()?.as_ref()?;
+    Some(blake3::hash(format!("{counter} {fingerprint:?} {source}").as_bytes()).into())
+}
+
+/// A selected command.
 pub(super) struct Found {
-    pub(super) partition: u32,
-    pub(super) index: u64,
     pub(super) at: Timestamp,
     pub(super) id: InstanceId,
-    pub(super) command: Command,
+    pub(super) key: Key,
+    /// Where the spool has it, with its large values in place.
+    pub(super) spooled: (u64, usize),
     pub(super) listed: ReplayedCommand,
+}
+
+impl Found {
+    pub(super) fn is_pending(&self) -> bool {
+        self.listed.outcome == ReplayOutcome::Pending
+    }
 }
 
 /// A scan and its results so far.
 pub(super) struct Scan {
     request: Replay,
-    positions: BTreeSet<String>,
-    archive: Archive,
-    meter: Arc<Meter>,
-    bytes: usize,
+    /// The wanted positions: the text before the index, the first index and the last.
+    positions: BTreeSet<(String, u64, u64)>,
+    /// What the receiving hub descends from.
+    kept: Vec<Span>,
+    /// The keys so far, each with its archive.
+    seen: BTreeMap<Key, String>,
+    pub(super) spool: Spool,
     pub(super) found: Vec<Found>,
-    pub(super) other_kinds: u64,
+    pub(super) receipt: ReplayReceipt,
+}
+
+fn parse_positions(text: &str) -> Option<(String, u64, u64)> {
+    let (log, indexes) = text.rsplit_once('.')?;
+    let (first, last) = indexes.split_once('-').unwrap_or((indexes, indexes));
+    Some((log.to_owned(), first.parse().ok()?, last.parse().ok()?))
 }
 
 impl Scan {
-    pub(super) fn new(request: Replay, archive: Archive, meter: Arc<Meter>) -> Self {
-        let positions = request.options.positions.iter().cloned().collect();
-        Self { request, positions, archive, meter, bytes: 0, found: Vec::new(), other_kinds: 0 }
-    }
-
-    /// Reads the entries after `start`, up to index `last` or the end of the window.
-    pub(super) async fn read_partition(
-        &mut self,
-        partition: u32,
-        start: CutPoint,
-        last: u64,
-        scratch: &Scratch,
-    ) -> Result<(), OperationError> {
-        let (archive, meter) = (self.archive.clone(), Arc::clone(&self.meter));
-        for_each_applied((&archive, partition), (start, last), scratch, &meter, &mut |applied, table| {
-            if self.request.until.is_some_and(|until| applied.at > until) {
-                return Ok(false);
-            }
-            if let Some(found) = self.select(partition, applied.index, applied.at, applied.command) {
-                self.keep(found, table)?;
-            }
-            Ok(true)
-        })
-        .await
-    }
-
-    fn select(&mut self, partition: u32, index: u64, at: Timestamp, command: Command) -> Option<Found> {
-        let (kind, id, name) = describe(&command)?;
-        let (options, position) = (&self.request.options, format!("{partition}.{index}"));
-        let is_wanted = self.request.selector.at.is_none_or(|since| at > since)
-            && (options.instances.is_empty() || options.instances.iter().any(|wanted| wanted == id))
-            && (self.positions.is_empty() || self.positions.contains(&position));
-        let is_of_kind =
-            if options.kinds.is_empty() { DEFAULT_KINDS } else { &options.kinds }.contains(&kind);
-        self.other_kinds += u64::from(is_wanted && !is_of_kind);
-        if !is_wanted || !is_of_kind {
-            return None;
-        }
-        let listed = ReplayedCommand {
-            position,
-            at: show_time(at),
-            kind,
-            id: id.to_owned(),
-            name: name.to_owned(),
-            outcome: ReplayOutcome::Pending,
-            error: None,
+    pub(super) fn new(
+        request: Replay,
+        archive: &str,
+        kept: Vec<Span>,
+        spool: Spool,
+    ) -> Result<Self, OperationError> {
+        let parse = |text: &String| {
+            let why = || format!("{text:?} is not a log position such as 3.1207");
+            parse_positions(text).ok_or_else(|| OperationError::Coded(&codes::PARAMETER_INVALID, why()))
         };
-        let id =
-            EntityId::parse(id).map(|it| it.as_instance().clone()).or_else(|_| InstanceId::parse(id)).ok()?;
-        Some(Found { partition, index, at, id, command, listed })
+        let positions = request.options.positions.iter().map(parse).collect::<Result<_, _>>()?;
+        let receipt = ReplayReceipt { archive: archive.to_owned(), ..ReplayReceipt::default() };
+        Ok(Self { request, positions, kept, seen: BTreeMap::new(), spool, found: Vec::new(), receipt })
     }
 
-    fn keep(&mut self, mut found: Found, table: &mut StagedTable) -> Result<(), OperationError> {
-        let mut read = Ok(());
-        payload::visit_texts(&mut found.command, &mut |text| match Reference::parse(text)
-            .map(|it| staged_value(table, it))
+    fn is_wanted(&self, (log, index): (&str, u64), at: Timestamp, id: &str) -> bool {
+        let (options, from) = (&self.request.options, (log.to_owned(), 0, 0));
+        let mut earlier = self.positions.range(from..=(log.to_owned(), index, u64::MAX)).rev();
+        self.request.selector.at.is_none_or(|since| at > since)
+            && (options.instances.is_empty() || options.instances.iter().any(|wanted| wanted == id))
+            && (self.positions.is_empty() || earlier.any(|it| index <= it.2))
+    }
+
+    fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
+        let (Logged { archive, partition, .. }, index) = (&logged, logged.id.index);
+        let (applied, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
+        let Some(mut command) = logged.entry.command.filter(|_| applied != Some(false)) else {
+            return Ok(());
+        };
+        let Some(request) = client_request((*partition, index), at, &command) else { return Ok(()) };
+        let own_id = format!("replay:{archive}:{}", request.position);
+        let (key, is_repeat) = self.assign_key(&mut command, own_id, archive, applied.is_some());
+        let log = if *archive == self.receipt.archive {
+            partition.to_string()
+        } else {
+            format!("{archive}:{partition}")
+        };
+        if !self.is_wanted((&log, index), at, &request.id) {
+            return Ok(());
+        }
+        let (options, position) = (&self.request.options, format!("{log}.{index}"));
+        let is_kept = self.kept.iter().any(|it| it.archive == *archive && index <= it.through.of(*partition));
+        let is_present = is_repeat || (is_kept && !options.again);
+        let LostRequest { at: time, kind: word, id: text, name, .. } = request;
+        let Some((kind, id)) = describe(&command).map(|it| it.0).zip(instance_or_entity(&text)) else {
+            let request = api::LostRequest { position, at: time, kind: word, id: text, name };
+            self.receipt.unsupported.extend((!is_present).then_some(request));
+            return Ok(());
+        };
+        if !if options.kinds.is_empty() { DEFAULT_KINDS } else { &options.kinds }.contains(&kind) {
+            self.receipt.other_kinds += 1;
+            return Ok(());
+        }
+        if applied.is_none() && self.receipt.warnings.is_empty() {
+            self.receipt.warnings.push(UNVERIFIED.to_owned());
+        }
+        let (outcome, error, spooled) = match (!is_present).then(|| self.keep(command, scan.table.as_mut())) {
+            None => (ReplayOutcome::Present, None, (0, 0)),
+            Some(Ok(spooled)) => (ReplayOutcome::Pending, None, spooled),
+            Some(Err(why)) if why.is_damage() => (ReplayOutcome::Refused, Some(why.to_string()), (0, 0)),
+            Some(Err(why)) => return Err(why.into()),
+        };
+        let listed = ReplayedCommand { position, at: time, kind, id: text, name, outcome, error };
+        self.found.push(Found { at, id, key, spooled, listed });
+        Ok(())
+    }
+
+    /// Sets the id with which a command is sent. Also returns whether it repeats an earlier command of the window.
+    fn assign_key(
+        &mut self,
+        command: &mut Command,
+        own_id: String,
+        archive: &str,
+        is_verified: bool,
+    ) -> (Key, bool) {
+        let earlier = key_of(command).and_then(|key| self.seen.insert(key, archive.to_owned()));
+        // A hub applies a key again once it has forgotten it. The receiver would take that for a retry.
+        let is_reused = is_verified && earlier.as_deref() == Some(archive);
+        if let Some(request) = command.request_mut()
+            && (is_reused || self.request.options.again || request.as_ref().is_none_or(|it| it.counter > 0))
         {
-            Some(Ok(parts)) => *text = String::from_utf8_lossy(&parts.concat()).into_owned(),
-            Some(Err(error)) => read = Err(error),
-            None => {}
+            *request = Some(RequestId { source: own_id, counter: 0 });
+        }
+        let key = key_of(command).unwrap_or_default();
+        self.seen.insert(key, archive.to_owned());
+        (key, earlier.is_some() && !is_reused)
+    }
+
+    fn keep(
+        &mut self,
+        mut command: Command,
+        mut table: Option<&mut StagedTable>,
+    ) -> Result<(u64, usize), Error> {
+        let mut read = Ok(());
+        payload::visit_texts(&mut command, &mut |text| {
+            let Some(reference) = Reference::parse(text) else { return };
+            match table.as_deref_mut().map(|table| staged_value(table, reference)) {
+                Some(Ok(parts)) => *text = String::from_utf8_lossy(&parts.concat()).into_owned(),
+                Some(Err(error)) => read = Err(error),
+                None => {
+                    read = Err(Error::Inconsistent("no intact snapshot holds its large value".to_owned()))
+                }
+            }
         });
         read?;
         if let Command::Purge(Purge { caller, .. }) | Command::DeleteEntity(DeleteEntity { caller, .. }) =
-            &mut found.command
+            &mut command
         {
             caller.clone_from(&self.request.by);
         }
-        self.bytes += found.command.encoded_len();
-        self.found.push(found);
-        if self.found.len() > COMMANDS_MAX || self.bytes > BYTES_MAX {
-            return Err(OperationError::RestoreRefused(format!(
-                "the window holds more than {COMMANDS_MAX} commands or {} MiB; split it with --until and --since",
-                BYTES_MAX >> 20
-            )));
-        }
-        Ok(())
+        if self.request.options.dry_run { Ok((0, 0)) } else { self.spool.push(command) }
     }
+}
+
+impl Visitor for Scan {
+    fn visit<'a>(
+        &'a mut self,
+        logged: Logged<'a>,
+        scan: &'a mut LogScan<'_>,
+    ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(ready(self.add(logged, scan)))
+    }
+}
+
+/// Counts client requests, and notes when those with the given keys were applied.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) requests: u64,
+    pub(super) keys: BTreeMap<Key, Option<Timestamp>>,
+}
+
+impl Visitor for Tally {
+    fn visit<'a>(
+        &'a mut self,
+        logged: Logged<'a>,
+        scan: &'a mut LogScan<'_>,
+    ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let (applied, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
+            if let Some(mut command) = logged.entry.command.filter(|_| applied != Some(false)) {
+                self.requests +=
+                    u64::from(client_request((logged.partition, logged.id.index), at, &command).is_some());
+                if let Some(time) = key_of(&mut command).and_then(|key| self.keys.get_mut(&key)) {
+                    *time = Some(at);
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+/// The id by which an instance or entity is routed.
+pub(crate) fn instance_or_entity(text: &str) -> Option<InstanceId> {
+    EntityId::parse(text).map(|it| it.as_instance().clone()).or_else(|_| InstanceId::parse(text)).ok()
 }
 
 /// A command that changed its partition.
@@ -144,25 +247,19 @@ pub(in crate::backup) async fn for_each_applied(
     (start, last): (CutPoint, u64),
     scratch: &Scratch,
     meter: &Meter,
-    visit: &mut dyn FnMut(Applied, &mut StagedTable) -> Result<bool, OperationError>,
+    visit: &mut dyn FnMut(Applied) -> Result<bool, OperationError>,
 ) -> Result<(), OperationError> {
-    let mut entries = Entries::open(archive, partition, (start.index, last), meter).await?;
-    let mut table =
-        Source::open(archive, partition, start, meter).await?.stage(&scratch.disk, &scratch.path).await?;
-    while let Some((id, entry)) = entries.next_entry().await? {
-        let digest = table.view(view::meta)?.digest;
-        let effects = table.replay(id, entry.as_ref())?;
-        let Some((at, Some(command))) = entry.map(|it| (Timestamp::from(it.at), it.command)) else {
-            continue;
-        };
-        // A deduplicated retry repeats the first reply, but changes no row.
-        let was_applied = effects.iter().any(|it| matches!(it, Effect::Reply(reply) if took_effect(reply)))
-            && table.view(view::meta)?.digest != digest;
-        if was_applied && !visit(Applied { index: id.index, at, command }, &mut table)? {
+    let file = (&scratch.disk, scratch.path.as_path());
+    let mut scan = LogScan::open((archive, partition), (start.index, last), file, meter).await?;
+    while let Some((id, entry)) = scan.next_entry().await? {
+        if scan.apply(id, &entry)? != Some(false)
+            && let Some(command) = entry.command
+            && !visit(Applied { index: id.index, at: entry.at.into(), command })?
+        {
             break;
         }
     }
-    Ok(())
+    scan.gaps.pop().map_or(Ok(()), |gap| Err(Error::Inconsistent(gap).into()))
 }
 
 /// Describes a client's command for a receipt, also if it cannot be replayed.
@@ -171,8 +268,17 @@ pub(in crate::backup) fn client_request(
     at: Timestamp,
     command: &Command,
 ) -> Option<LostRequest> {
+    let changes;
     let (kind, id, name) = match command {
-        Command::Transact(_) => ("transaction", "", ""),
+        Command::Transact(it) => {
+            let writes = || it.operations.iter().filter(|it| it.verb() != Verb::Check);
+            let verb = |verb| if verb == Verb::Put { "put" } else { "remove" };
+            changes = Vec::from_iter(
+                writes().map(|it| format!("{} {}/{}", verb(it.verb()), it.collection, it.key)),
+            )
+            .join(", ");
+            ("transaction", writes().next()?.collection.as_str(), changes.as_str())
+        }
         Command::PutSchedule(it) => ("schedule", it.name.as_str(), ""),
         Command::ChangeSchedule(it) => ("schedule", it.name.as_str(), ""),
         Command::ReleaseLock(it) => ("unlock", it.entity.as_str(), ""),

@@ -8,6 +8,7 @@ mod encryption;
 mod history;
 mod linked;
 mod replace;
+mod replay;
 mod store_faults;
 mod undo;
 
@@ -36,6 +37,13 @@ pub(crate) fn words(command: &str) -> Vec<&str> {
 /// Runs a command that must succeed, and returns its JSON.
 pub(crate) fn run(server: &Server, command: &str) -> Value {
     server.ask(&words(command))
+}
+
+/// Runs and confirms the `remedy` of a receipt's entry, split into words by a shell.
+pub(crate) fn run_remedy(server: &Server, entry: &Value) -> Value {
+    let line = format!("printf '%s\\n' {} --yes", entry["remedy"].as_str().expect("a remedy"));
+    let split = Program::start(Command::new("sh").args(["-c", &line])).succeeded();
+    server.ask(&Vec::from_iter(split.lines().skip(1)))
 }
 
 /// Runs a command that must fail with an error code, and returns its output.

@@ -54,6 +54,35 @@ fn a_purged_instance_returns_as_it_ended_or_as_it_was_earlier() {
 }
 
 #[test]
+fn one_command_undoes_a_bulk_purge_and_overwrites_nothing() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    let _worker = worker(&server);
+    for id in ["a", "b", "reused"] {
+        orders(&server, &format!("instance start order --id {id}"));
+        orders(&server, &format!(r#"instance raise {id} paid --data "cash""#));
+        orders(&server, &format!("instance wait {id}"));
+    }
+    let original = orders(&server, "instance show a");
+    orders(&server, "instance purge --status completed --yes");
+    start(&server, "orders", "reused");
+    let undo = format!("--hub orders instance restore --purged-since {first}");
+    let preview = || {
+        let counts = run(&server, &format!("{undo} --dry-run"));
+        json!([counts["restored"], counts["present"], counts["failed"], counts["unknown"]])
+    };
+    server.outlast(&words(&undo)).failed_with(5);
+    assert_eq!(preview(), json!([2, 0, 1, []]));
+    assert_eq!(run(&server, &format!("{undo} --prefix a --yes"))["restored"], 1);
+    refused(&server, &format!("{undo} --yes"), "its id is in use again");
+    assert_eq!(preview(), json!([0, 2, 1, []]));
+    let restored = orders(&server, "instance show a");
+    for name in ["status", "output", "created_at", "completed_at"] {
+        assert_eq!(restored.get(name), Some(&original[name]), "{name}");
+    }
+    assert_eq!(orders(&server, "instance show reused")["name"], "unhandled");
+}
+
+#[test]
 fn a_deleted_entity_returns_but_overwrites_nothing_unasked() {
     let BackedUp { server, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
     let _worker = worker(&server);

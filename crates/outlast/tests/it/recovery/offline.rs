@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::backup::{Orders, file_url, instances, run, start, words};
+use crate::backup::{Orders, file_url, instances, run, run_remedy, start, words};
 use crate::cluster::free;
 use crate::program::Program;
 use crate::scratch::Scratch;
@@ -206,6 +206,46 @@ fn stale_catalog_keeps_updates_known_to_a_survivor_on_another_machine() {
     nodes.kill(&["north", "south"]);
     nodes.serve("west", "");
     nodes.await_expulsion("west");
+}
+
+#[test]
+fn a_lagging_survivor_is_offered_newer_backups_and_is_not_blocked_by_a_damaged_one() {
+    let mut nodes = Nodes::found("west", &["east", "north"]);
+    nodes.create_orders();
+    let (west, store) = (&nodes.running["west"], nodes.scratch.join("store"));
+    run(west, &format!("backup enable orders --to {}", file_url(&store)));
+    start(west, "orders", "kept");
+    let archive = run(west, "backup create orders")["archive"].as_str().unwrap().to_owned();
+    nodes.await_replicas("north", "orders", 2);
+    let cache = nodes.scratch.join("north/cluster/catalog");
+    until_it_is(|| String::from_utf8_lossy(&std::fs::read(&cache).unwrap()).contains("file:"), |it| *it);
+    nodes.kill(&["north"]);
+    let west = &nodes.running["west"];
+    west.ask_until(&words("node list"), |it| it["nodes"][2]["silent_since"].is_string());
+    west.ask_until(&words("backup create orders"), |it| it["at"].is_string());
+    run(west, "hub create late --partitions 1 --replicas 1");
+    run(west, &format!("backup enable late --to {}", file_url(&store)));
+    start(west, "late", "newer");
+    run(west, "backup create late");
+    nodes.kill(&["west", "east"]);
+    for page in std::fs::read_dir(store.join(format!("data/{archive}/1/0/pages"))).unwrap() {
+        let path = page.unwrap().path();
+        std::fs::write(&path, vec![0; std::fs::read(&path).unwrap().len()]).unwrap();
+    }
+
+    let plan =
+        nodes.json("cluster recover plan --data north --dead west,east --accept-single-copy --out plan.json");
+    nodes.json("cluster recover apply --data north --plan plan.json --yes");
+    nodes.serve("north", "");
+    let north = &nodes.running["north"];
+    let receipt = run(north, "recovery decide orders keep --yes");
+    let damaged = &receipt["partitions"][0];
+    assert_eq!((&damaged["from_backup"], &damaged["data_loss"]), (&json!(false), &json!("certain")));
+    assert_eq!(receipt["partitions"][1]["from_backup"], true);
+    assert_eq!(instances(north, "orders"), ["kept"]);
+    assert_eq!(receipt["missed"][0], plan["missed"][0]);
+    run_remedy(north, &plan["missed"][0]);
+    assert_eq!(instances(north, "late"), ["newer"]);
 }
 
 #[test]

@@ -1,0 +1,267 @@
+//! Undoes the purges of an interval: replays the archived log, and imports each instance as it was just before.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Omission, PurgedRestore, PurgedRestoreRequest, shell_word};
+use archive::show_time;
+use archive::stage::salvage::LogScan;
+use archive::stage::{Meter, StagedTable};
+use bytes::Bytes;
+use engine::catalog::AdminOp;
+use engine::id::{EntityId, InstanceId};
+use engine::partition::command::{Command, MessageBody};
+use engine::partition::effect::Reply;
+use engine::partition::import::{self, Exported, ImportInstance, NotExportable};
+use engine::partition::view;
+use engine::payload::{self, Reference};
+use engine::time::Timestamp;
+use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
+use node::Hub;
+use node::catalog::access::audit_event;
+use procedures::OperationError;
+use prost::Message as _;
+use runtime::observe::codes;
+
+use super::instance::{staged_value, store_value};
+use super::replay::{Logged, Visitor, require_thawed};
+use super::{BackupService, require_edition};
+
+const LISTED_MAX: usize = 1_000;
+/// Imports that are sent together, and their size.
+const BATCH_MAX: usize = 128;
+const BATCH_BYTES_MAX: usize = 16 << 20;
+
+/// An authorized request to undo purges.
+#[derive(Debug)]
+pub struct PurgedRequest {
+    /// The hub's name.
+    pub hub: String,
+    /// The start of the interval, inclusive.
+    pub since: Timestamp,
+    /// Its end, inclusive.
+    pub until: Timestamp,
+    /// The options. Its times are already parsed into the fields above.
+    pub options: PurgedRestoreRequest,
+    /// The caller.
+    pub by: String,
+}
+
+impl BackupService {
+    /// Restores what was purged, or for a dry run counts it. Repeating it restores only what is still missing.
+    pub fn restore_purged(
+        &self,
+        request: PurgedRequest,
+        meter: Arc<Meter>,
+    ) -> BoxFuture<'_, Result<PurgedRestore, OperationError>> {
+        Box::pin(async move {
+            require_edition(&self.node).await?;
+            let (view, hub) = self.node.current_hub(&request.hub).await?;
+            self.stores.archive_of(&view)?;
+            let log = Box::pin(self.hub_log(&view.name, None, &meter)).await?;
+            let (spans, began) =
+                Box::pin(log.kept_since(request.since.minus(Duration::from_nanos(1)))).await?;
+            let (since, until, is_dry) =
+                (show_time(request.since), show_time(request.until), request.options.dry_run);
+            if !is_dry {
+                require_thawed(&hub).await?;
+                let detail =
+                    format!("those purged from {since} to {until} with prefix {:?}", request.options.prefix);
+                let event = audit_event(AdminOp::RestoreInstance, &view.name, &detail);
+                self.node.catalog().record_audit_event(&request.by, event).await?;
+            }
+            let (end, has_retention) =
+                (Some(request.until), self.node.config().hubs.retention.of(&view.name).is_some());
+            let receipt = PurgedRestore { since, until, ..PurgedRestore::default() };
+            let undo = Undo { request, hub, has_retention, batch: Vec::new(), bytes: 0, receipt };
+            let interrupted = |why: OperationError| {
+                let text =
+                    format!("the restore stopped partway: {why}; repeat the command to restore the rest");
+                if is_dry { why } else { OperationError::Coded(&codes::OUTCOME_UNKNOWN, text) }
+            };
+            let (mut undo, coverage) = Box::pin(log.read(&spans, end, undo)).await.map_err(interrupted)?;
+            undo.flush().await.map_err(interrupted)?;
+            let earlier = began.map(|at| Omission {
+                problem: format!("the backup began at {}, so it holds no earlier purge", show_time(at)),
+                remedy: None,
+            });
+            Ok(PurgedRestore {
+                unknown: earlier.into_iter().chain(coverage.unknown).collect(),
+                ..undo.receipt
+            })
+        })
+    }
+}
+
+/// An instance or entity just before its purge.
+struct Purged {
+    id: InstanceId,
+    at: Timestamp,
+    /// Tells the instance from another with its id.
+    created: Option<Timestamp>,
+    exported: Result<Exported, NotExportable>,
+    values: Vec<(Reference, Vec<Bytes>)>,
+    bytes: usize,
+}
+
+impl Purged {
+    fn read(table: &mut StagedTable, id: InstanceId, at: Timestamp) -> Result<Self, archive::Error> {
+        let exported = table.view(|rows| import::export(rows, id.as_str()))?;
+        let created = table.view(|rows| view::instance(rows, &id, false))?.map(|it| it.created);
+        let encoded =
+            ImportInstance { exported: exported.clone().ok(), ..ImportInstance::default() }.encode_to_vec();
+        let mut values = Vec::new();
+        for reference in payload::references(&encoded).collect::<BTreeSet<_>>() {
+            values.push((reference, staged_value(table, reference)?));
+        }
+        Ok(Self { id, at, created, exported, values, bytes: payload::whole_bytes(&encoded) })
+    }
+}
+
+enum Outcome {
+    Restored,
+    Present,
+    Failed(&'static str),
+}
+
+struct Undo {
+    request: PurgedRequest,
+    hub: Arc<Hub>,
+    has_retention: bool,
+    batch: Vec<Purged>,
+    bytes: usize,
+    receipt: PurgedRestore,
+}
+
+/// The ids that a command may purge. Retention purges by age, and never recursively.
+fn targets(command: Option<&Command>) -> Vec<&str> {
+    match command {
+        Some(Command::Purge(it)) if it.only.as_ref().is_none_or(|only| only.ended_for_seconds == 0) => {
+            vec![&it.instance]
+        }
+        Some(Command::DeleteEntity(it)) => vec![&it.entity],
+        Some(Command::ReceiveMessages(batch)) => {
+            Vec::from_iter(batch.messages.iter().filter_map(|message| {
+                if let Some(MessageBody::PurgeInstance(it)) = &message.body {
+                    Some(it.instance.as_str())
+                } else {
+                    None
+                }
+            }))
+        }
+        Some(_) | None => Vec::new(),
+    }
+}
+
+impl Visitor for Undo {
+    fn visit<'a>(
+        &'a mut self,
+        Logged { id: position, entry, .. }: Logged<'a>,
+        scan: &'a mut LogScan<'_>,
+    ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let (at, prefix) = (Timestamp::from(entry.at), &self.request.options.prefix);
+            let (mut ids, mut found) = (targets(entry.command.as_ref()), Vec::new());
+            ids.retain(|id| {
+                at >= self.request.since
+                    && id.starts_with(prefix)
+                    && id.starts_with('@') == prefix.starts_with('@')
+            });
+            for id in ids.into_iter().filter_map(super::replay::instance_or_entity) {
+                match scan.state_before(position) {
+                    Some(table) => found.push(Purged::read(table, id, at)?),
+                    None => self.count(&id, None, &Outcome::Failed("no intact snapshot precedes its purge")),
+                }
+            }
+            scan.apply(position, &entry)?;
+            let Some(table) = &mut scan.table else { return Ok(()) };
+            let absent = Err(NotExportable::NotFound);
+            for purged in found {
+                if purged.exported != absent
+                    && table.view(|rows| import::export(rows, purged.id.as_str()))? == absent
+                {
+                    // Of two instances with one id, the first is restored.
+                    let is_repeat = self.batch.iter().any(|it| it.id == purged.id);
+                    if is_repeat || self.batch.len() >= BATCH_MAX || self.bytes >= BATCH_BYTES_MAX {
+                        self.flush().await?;
+                    }
+                    self.bytes += purged.bytes;
+                    self.batch.push(purged);
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Undo {
+    async fn flush(&mut self) -> Result<(), OperationError> {
+        let batch = std::mem::take(&mut self.batch);
+        let imports: Vec<_> = batch.iter().map(|it| self.import(it)).collect();
+        let outcomes = join_all(imports).await;
+        for (purged, outcome) in batch.iter().zip(outcomes) {
+            self.count(&purged.id, Some(purged.at), &outcome?);
+        }
+        self.bytes = 0;
+        Ok(())
+    }
+
+    async fn import(&self, purged: &Purged) -> Result<Outcome, OperationError> {
+        let (hub, id) = (&self.hub, &purged.id);
+        let Ok(mut exported) = purged.exported.clone() else {
+            return Ok(Outcome::Failed("its history is too large for an import, or it had not ended"));
+        };
+        let is_same = match (&exported, EntityId::parse(id.as_str())) {
+            (Exported::Entity(state), Ok(entity)) => {
+                hub.entity(&entity, true).await?.and_then(|it| it.state).map(|it| it == *state)
+            }
+            _ => hub.instance(id, false).await?.map(|it| Some(it.created) == purged.created),
+        };
+        if let Some(is_same) = is_same {
+            return Ok(if is_same { Outcome::Present } else { Outcome::Failed("its id is in use again") });
+        }
+        if let Exported::Instance(instance) = &mut exported {
+            // Otherwise retention could purge it again at once.
+            instance.ended_at.take_if(|_| self.has_retention);
+        }
+        if self.request.options.dry_run {
+            return Ok(Outcome::Restored);
+        }
+        for (reference, parts) in &purged.values {
+            store_value(hub, id, *reference, parts.clone()).await?;
+        }
+        let command = ImportInstance {
+            instance: id.as_str().to_owned(),
+            reason: format!("restored to {}", show_time(purged.at)),
+            exported: Some(exported),
+            ..ImportInstance::default()
+        };
+        let is_refused =
+            matches!(hub.ask_now(id, Command::ImportInstance(command)).await?, Reply::Refused(_));
+        Ok(if is_refused {
+            Outcome::Failed("the hub refused it, because its id is in use or locked")
+        } else {
+            Outcome::Restored
+        })
+    }
+
+    /// `at` is the time of the purge, if the backup has the state before it.
+    fn count(&mut self, id: &InstanceId, at: Option<Timestamp>, outcome: &Outcome) {
+        let (receipt, hub) = (&mut self.receipt, &self.request.hub);
+        receipt.purged += 1;
+        match outcome {
+            Outcome::Restored => receipt.restored += 1,
+            Outcome::Present => receipt.present += 1,
+            Outcome::Failed(why) => {
+                receipt.failed += 1;
+                let before = at.map(|at| shell_word(&show_time(at.minus(Duration::from_nanos(1)))));
+                let remedy = before
+                    .map(|at| format!("outlast hub restore {hub} --at {at} --as {hub:.44}-before-purge"));
+                if receipt.failures.len() < LISTED_MAX {
+                    receipt.failures.push(Omission { problem: format!("{:?}: {why}", id.as_str()), remedy });
+                }
+            }
+        }
+    }
+}

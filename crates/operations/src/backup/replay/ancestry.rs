@@ -1,0 +1,148 @@
+//! Which parts of which archives a hub's state descends from, and which a restore or recovery rolled back.
+
+use std::collections::BTreeMap;
+
+use archive::history::Record;
+use archive::stage::salvage::LOG_END;
+
+/// A position in every partition of an archive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::backup) struct Bound {
+    indexes: BTreeMap<u32, u64>,
+    /// For the partitions without an index.
+    others: u64,
+}
+
+impl Bound {
+    pub(super) const START: Self = Self { indexes: BTreeMap::new(), others: 0 };
+    pub(super) const END: Self = Self { indexes: BTreeMap::new(), others: LOG_END };
+
+    pub(super) fn at(cut: &[engine::catalog::backup::CutPoint]) -> Self {
+        Self { indexes: (0..).zip(cut.iter().map(|it| it.index)).collect(), others: LOG_END }
+    }
+
+    pub(super) fn of(&self, partition: u32) -> u64 {
+        self.indexes.get(&partition).copied().unwrap_or(self.others)
+    }
+
+    fn later(&self, other: &Self) -> Self {
+        let partitions = self.indexes.keys().chain(other.indexes.keys());
+        let indexes = partitions.map(|it| (*it, self.of(*it).max(other.of(*it)))).collect();
+        Self { indexes, others: self.others.max(other.others) }
+    }
+}
+
+/// The entries of an archive after one bound, through another.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::backup) struct Span {
+    pub(super) archive: String,
+    pub(super) after: Bound,
+    pub(super) through: Bound,
+}
+
+impl Span {
+    pub(super) fn rest(archive: &str, after: Bound) -> Self {
+        Self { archive: archive.to_owned(), after, through: Bound::END }
+    }
+
+    fn is_empty(&self) -> bool {
+        let mut partitions = self.after.indexes.keys().chain(self.through.indexes.keys());
+        self.after.others >= self.through.others
+            && partitions.all(|it| self.after.of(*it) >= self.through.of(*it))
+    }
+}
+
+/// How far `spans` reach into an archive.
+pub(super) fn reach(spans: &[Span], archive: &str) -> Bound {
+    spans.iter().filter(|it| it.archive == archive).fold(Bound::START, |bound, it| bound.later(&it.through))
+}
+
+/// The founding records of a hub's archives, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Ancestry(pub(super) Vec<Record>);
+
+impl Ancestry {
+    fn position(&self, archive: &str) -> Option<usize> {
+        self.0.iter().position(|it| it.archive == archive)
+    }
+
+    /// Everything that led to the end of an archive, oldest first.
+    pub(super) fn leading_to(&self, archive: &str) -> Vec<Span> {
+        let mut spans = vec![Span::rest(archive, Bound::START)];
+        while let Some(record) = self.position(&spans[0].archive).map(|at| &self.0[at])
+            && !record.parent.is_empty()
+            && spans.iter().all(|it| it.archive != record.parent)
+        {
+            let mut through = Bound::at(&record.cut);
+            through.indexes.extend(&record.recovered);
+            spans.insert(0, Span { archive: record.parent.clone(), after: Bound::START, through });
+        }
+        spans
+    }
+
+    /// What the hub had before its last restore or recovery, and lacks since. `None` if it had neither.
+    ///
+    /// The hubs of the `unused` archives were replaced before their first thaw, so their restores discarded nothing.
+    pub(super) fn rolled_back(&self, current: &str, unused: &[String]) -> Option<Vec<Span>> {
+        let kept = self.leading_to(current);
+        let mut founders = kept.iter().rev().filter_map(|it| self.position(&it.archive));
+        let event = founders.find(|at| !self.0[*at].cut.is_empty() || !self.0[*at].recovered.is_empty())?;
+        let parent = &self.0[event].parent;
+        let mut earlier =
+            self.0[..event].iter().filter(|it| it.cause() != archive::history::Cause::Abandoned);
+        let before = earlier.rfind(|it| !unused.contains(&it.archive));
+        let mut spans = self.leading_to(before.map_or(parent, |it| &it.archive));
+        if spans.iter().all(|it| it.archive != *parent) {
+            spans.insert(0, Span::rest(parent, Bound::START));
+        }
+        spans.iter_mut().for_each(|it| it.after = reach(&kept, &it.archive));
+        spans.retain(|it| !it.is_empty() || it.archive == *parent);
+        Some(spans)
+    }
+
+    /// The archives from `first` on, without what `covered` reaches.
+    pub(super) fn beyond(&self, first: &str, covered: &[Span]) -> Vec<Span> {
+        let later = self.0.iter().skip_while(|it| it.archive != first);
+        later
+            .map(|it| Span::rest(&it.archive, reach(covered, &it.archive)))
+            .filter(|it| !it.is_empty())
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::backup::CutPoint;
+
+    use super::*;
+
+    fn restored(archive: &str, parent: &str, index: u64) -> Record {
+        let cut = vec![CutPoint { snapshot: 1, index }; if parent.is_empty() { 0 } else { 2 }];
+        Record { archive: archive.to_owned(), parent: parent.to_owned(), cut, ..Record::default() }
+    }
+
+    fn ranges(spans: &[Span], partition: u32) -> Vec<(&str, u64, u64)> {
+        spans.iter().map(|it| (&*it.archive, it.after.of(partition), it.through.of(partition))).collect()
+    }
+
+    #[test]
+    fn a_second_restore_rolls_back_only_what_the_first_had_kept() {
+        let ancestry = Ancestry(vec![restored("a", "", 0), restored("b", "a", 20), restored("c", "a", 10)]);
+        assert_eq!(ancestry.rolled_back("a", &[]), None);
+        let window = ancestry.rolled_back("c", &[]).unwrap();
+        assert_eq!(ranges(&window, 0), [("a", 10, 20), ("b", 0, LOG_END)]);
+        let covered = [window, ancestry.leading_to("c")].concat();
+        assert_eq!(ranges(&ancestry.beyond("a", &covered), 0), [("a", 20, LOG_END)]);
+        assert_eq!(ranges(&ancestry.rolled_back("c", &["b".to_owned()]).unwrap(), 0), [("a", 10, LOG_END)]);
+    }
+
+    #[test]
+    fn a_recovery_rolls_back_only_its_partitions() {
+        let recovered =
+            Record { parent: "b".to_owned(), recovered: [(1, 30)].into(), ..restored("c", "", 0) };
+        let ancestry = Ancestry(vec![restored("a", "", 0), restored("b", "a", 20), recovered]);
+        let window = ancestry.rolled_back("c", &[]).unwrap();
+        assert_eq!(ranges(&window, 0), [("b", LOG_END, LOG_END)]);
+        assert_eq!(ranges(&window, 1), [("b", 30, LOG_END)]);
+    }
+}

@@ -1,0 +1,285 @@
+//! Reads spans of a hub's archives, and reports the parts that the store does not hold.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::Omission;
+use archive::history::{Cause, Histories, Record};
+use archive::stage::Meter;
+use archive::stage::salvage::{LOG_END, LogScan};
+use archive::{Archive, Error, Timeline, link, show_time};
+use engine::catalog::HubView;
+use engine::catalog::backup::{RestoreJob, RestoreStage};
+use engine::id::LogId;
+use engine::partition::command::Entry;
+use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED, maintenance};
+use engine::recovery::Loss;
+use engine::time::Timestamp;
+use futures_util::future::LocalBoxFuture;
+use procedures::OperationError;
+
+use super::ancestry::{Ancestry, Bound, Span};
+use crate::backup::{BackupService, manage};
+
+/// How long a running hub has to upload its pending entries.
+const FLUSH_WAIT: Duration = Duration::from_secs(30);
+
+/// An archived command that is not applied yet.
+pub(in crate::backup) struct Logged<'a> {
+    pub(in crate::backup) archive: &'a str,
+    pub(in crate::backup) partition: u32,
+    pub(in crate::backup) id: LogId,
+    pub(in crate::backup) entry: Entry,
+}
+
+/// Receives the commands of each partition in order, on a thread that may block.
+pub(in crate::backup) trait Visitor: Send + 'static {
+    /// Must apply the command to `scan`.
+    fn visit<'a>(
+        &'a mut self,
+        logged: Logged<'a>,
+        scan: &'a mut LogScan<'_>,
+    ) -> LocalBoxFuture<'a, Result<(), OperationError>>;
+}
+
+/// What a read has learned about its spans.
+#[derive(Debug, Default)]
+pub(in crate::backup) struct Coverage {
+    pub(in crate::backup) unknown: Vec<Omission>,
+    /// The last archive is complete through this time.
+    pub(super) through: Timestamp,
+    /// The archives of restored hubs that were replaced before their first thaw.
+    pub(super) unused: Vec<String>,
+}
+
+/// The archives of one hub.
+pub(in crate::backup) struct HubLog<'a> {
+    service: &'a BackupService,
+    meter: Arc<Meter>,
+    url: String,
+    /// All hubs of the cluster, including soft-deleted ones.
+    hubs: Vec<HubView>,
+    /// The ids of the restores that have replaced a hub.
+    restores: Vec<u32>,
+    pub(super) ancestry: Ancestry,
+    /// The hub's own archive. A hub without a backup has a name that no archive has.
+    pub(super) current: String,
+}
+
+impl BackupService {
+    /// Reads a hub's history at `url`, by default its own location. The catalog adds what the records lack.
+    pub(in crate::backup) async fn hub_log(
+        &self,
+        name: &str,
+        url: Option<&str>,
+        meter: &Arc<Meter>,
+    ) -> Result<HubLog<'_>, OperationError> {
+        let catalog = self.node.catalog();
+        let (hubs, backups, recoveries) =
+            (catalog.hubs().await?, catalog.backups().await?, catalog.recoveries().await?);
+        let view = hubs.iter().find(|it| it.name == name);
+        let (own, origin) =
+            (view.map(|it| &it.backup).filter(|it| it.is_enabled()), view.and_then(|it| it.origin.as_ref()));
+        let url = url.or(own.map(|it| &*it.url)).or(origin.map(|it| &*it.url)).unwrap_or_default().to_owned();
+        let current = own.map_or_else(|| format!("of {name}"), |it| it.archive.clone());
+        let mut records: Vec<Record> = Vec::new();
+        if !url.is_empty() {
+            let histories = Histories::load(&self.stores.bucket(&url)?, name).await?;
+            let history = histories.of_archive(&current).or_else(|| histories.of_archive(&origin?.archive));
+            let mut was_deleted = false;
+            for record in history.map_or(&[][..], |it| &it.records) {
+                // A copy of another hub has nothing to do with the deleted hub that had its name.
+                if was_deleted
+                    && !record.parent.is_empty()
+                    && records.iter().all(|it| it.archive != record.parent)
+                {
+                    records.clear();
+                }
+                was_deleted =
+                    record.cause() == Cause::Deleted || (was_deleted && record.cause() == Cause::Expired);
+                if record.cause() != Cause::Expired && records.iter().all(|it| it.archive != record.archive) {
+                    records.push(record.clone());
+                }
+            }
+        }
+        if records.iter().all(|it| it.archive != current) {
+            records.push(Record { archive: current.clone(), ..Record::default() });
+        }
+        for record in &mut records {
+            let writer = hubs.iter().find(|it| it.backup.archive == record.archive);
+            let writer =
+                writer.or(view.filter(|_| record.archive == current)).filter(|_| record.parent.is_empty());
+            if let Some(origin) = writer.and_then(|it| it.origin.clone()) {
+                (record.parent, record.cut) = (origin.archive, origin.cut);
+            }
+            let mut jobs = recoveries.iter().filter(|it| it.backup.archive == record.parent).peekable();
+            if jobs.peek().is_some() && jobs.all(|it| it.loss() == Loss::Impossible) {
+                record.recovered.clear();
+            }
+        }
+        let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
+        let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
+        let (meter, ancestry) = (Arc::clone(meter), Ancestry(records));
+        Ok(HubLog { service: self, meter, url, hubs, restores, ancestry, current })
+    }
+}
+
+/// `None` if the archive has no such cut.
+async fn cut(archive: &Archive, at: Option<Timestamp>) -> Result<Option<archive::Cut>, Error> {
+    match async { Timeline::load(archive).await?.cut(at).await }.await {
+        Err(error) if error.is_damage() || matches!(error, Error::NoRestorePoint(_)) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+impl HubLog<'_> {
+    /// An archive and its start time. The inner error says that it has expired or is damaged.
+    async fn open(&self, id: &str) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
+        let mut opened = self.service.stores.bucket(&self.url)?.open(id).await;
+        let origin = self.hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == id));
+        if let (Err(Error::Missing(_)), Some(origin)) = (&opened, origin) {
+            opened = self.service.stores.bucket(&origin.url)?.open(id).await;
+        }
+        match opened {
+            Err(error) if !error.is_damage() => Err(error.into()),
+            opened => Ok(opened.map(|(archive, descriptor)| (archive, descriptor.started.into()))),
+        }
+    }
+
+    /// The hub's own past since a time. Also returns when its backup began, if that was later.
+    pub(in crate::backup) async fn kept_since(
+        &self,
+        since: Timestamp,
+    ) -> Result<(Vec<Span>, Option<Timestamp>), OperationError> {
+        let (mut spans, mut began) = (self.ancestry.leading_to(&self.current), None);
+        for at in (0..spans.len()).rev() {
+            let Ok((archive, started)) = self.open(&spans[at].archive).await? else { continue };
+            began = Some(started);
+            if started <= since {
+                let newest = cut(&archive, None).await?.map_or(since, |it| it.at);
+                if let Some(cut) = cut(&archive, Some(since.min(newest))).await? {
+                    spans[at].after = Bound::at(&cut.points);
+                }
+                return Ok((spans.split_off(at), None));
+            }
+        }
+        Ok((spans, began))
+    }
+
+    /// Visits the commands of `spans` through `until`, after their hubs have uploaded what they can.
+    pub(in crate::backup) async fn read<V: Visitor>(
+        &self,
+        spans: &[Span],
+        until: Option<Timestamp>,
+        visitor: V,
+    ) -> Result<(V, Coverage), OperationError> {
+        let (mut visitor, mut coverage) = (visitor, Coverage::default());
+        for span in spans {
+            let is_flushed = Box::pin(self.flush(span)).await;
+            let archive = match self.open(&span.archive).await? {
+                Ok((archive, _)) => archive,
+                Err(why) => {
+                    let problem = format!("archive {} has expired or is damaged: {why}", span.archive);
+                    coverage.unknown.push(Omission { problem, remedy: None });
+                    continue;
+                }
+            };
+            coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
+            let reader = SpanReader {
+                archive: archive.clone(),
+                span: span.clone(),
+                until,
+                scratch: self.service.scratch(),
+                meter: Arc::clone(&self.meter),
+            };
+            let work = async move || reader.read(&mut visitor).await.map(|ends| (visitor, ends));
+            let (returned, Ends { gaps, freezes }) = self.service.stores.staging(&archive, work).await?;
+            visitor = returned;
+            coverage.unknown.extend(gaps.into_iter().map(|problem| Omission { problem, remedy: None }));
+            if !freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it))) {
+                let is_covered = is_flushed || until.is_some_and(|until| until <= coverage.through);
+                coverage
+                    .unknown
+                    .extend((!is_covered).then(|| self.open_end(&span.archive, coverage.through)));
+            } else if !freezes.is_empty()
+                && freezes.iter().all(|it| it.iter().any(|it| it == FROZEN_RESTORED))
+            {
+                coverage.unused.push(span.archive.clone());
+            }
+        }
+        Ok((visitor, coverage))
+    }
+
+    /// Whether a partition accepts no request after a freeze with this reason.
+    fn is_final(&self, reason: &str) -> bool {
+        reason == FROZEN_SUPERSEDED
+            || link::frozen_by(reason).is_some()
+            || RestoreJob::frozen_by(reason).is_some_and(|id| self.restores.contains(&id))
+    }
+
+    fn writer(&self, archive: &str) -> Option<&HubView> {
+        self.hubs.iter().find(|it| it.backup.is_enabled() && it.backup.archive == archive)
+    }
+
+    /// Whether a hub of this cluster writes the archive, and has now uploaded everything.
+    async fn flush(&self, span: &Span) -> bool {
+        let Some(writer) = self.writer(&span.archive).filter(|it| it.deleted.is_none()) else { return false };
+        let Ok((view, hub)) = self.service.node.current_hub(&writer.name).await else { return false };
+        let upload = manage::archive_barrier(&view, &hub, Barrier::default());
+        matches!(tokio::time::timeout(FLUSH_WAIT, Box::pin(upload)).await, Ok(Ok(_)))
+    }
+
+    fn open_end(&self, archive: &str, through: Timestamp) -> Omission {
+        let after = if through == Timestamp::ZERO { "its last entry".to_owned() } else { show_time(through) };
+        let mut problem =
+            format!("archive {archive} may lack requests that its hub acknowledged after {after}");
+        let remedy = self.writer(archive).map(|HubView { name, deleted, .. }| {
+            problem +=
+                &format!("; task hub {name:?} still has them, so repeat this command once it can upload");
+            format!("outlast {} {name}", if deleted.is_some() { "hub undelete" } else { "backup status" })
+        });
+        Omission { problem, remedy }
+    }
+}
+
+struct SpanReader {
+    archive: Archive,
+    span: Span,
+    until: Option<Timestamp>,
+    scratch: crate::backup::Scratch,
+    meter: Arc<Meter>,
+}
+
+#[derive(Default)]
+struct Ends {
+    gaps: Vec<String>,
+    /// The freeze reasons of each partition that was read to the end of its log.
+    freezes: Vec<Vec<String>>,
+}
+
+impl SpanReader {
+    async fn read(&self, visitor: &mut dyn Visitor) -> Result<Ends, OperationError> {
+        let (Self { archive, span, scratch, .. }, mut ends) = (self, Ends::default());
+        for partition in (0..archive.partitions).filter(|it| span.after.of(*it) < span.through.of(*it)) {
+            let range = (span.after.of(partition), span.through.of(partition));
+            let file = (&scratch.disk, scratch.path.as_path());
+            let mut scan = LogScan::open((archive, partition), range, file, &self.meter).await?;
+            let mut is_at_end = range.1 == LOG_END;
+            while let Some((id, entry)) = scan.next_entry().await? {
+                if self.until.is_some_and(|until| Timestamp::from(entry.at) > until) {
+                    is_at_end = false;
+                    break;
+                }
+                visitor.visit(Logged { archive: &archive.id, partition, id, entry }, &mut scan).await?;
+            }
+            ends.gaps.extend(
+                scan.gaps.iter().map(|gap| format!("archive {}, partition {partition}: {gap}", archive.id)),
+            );
+            if is_at_end {
+                let state = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?;
+                ends.freezes.push(state.unwrap_or_default().freezes);
+            }
+        }
+        Ok(ends)
+    }
+}

@@ -1,0 +1,104 @@
+//! Keeps the selected commands in a scratch file, and sends them to the hub.
+
+use std::sync::Arc;
+
+use api::ReplayOutcome;
+use archive::Error;
+use archive::stage::Meter;
+use archive::stage::salvage::took_effect;
+use engine::partition::command::{Command, Entry};
+use engine::partition::effect::{Refusal, Reply};
+use node::Hub;
+use platform::{File, Mode};
+use procedures::OperationError;
+use prost::Message as _;
+
+use super::scan::Found;
+use crate::backup::Scratch;
+
+/// Encoded commands on disk, so that their size does not limit a replay. Its methods block.
+pub(super) struct Spool {
+    scratch: Scratch,
+    file: Option<Arc<dyn File>>,
+    length: u64,
+}
+
+fn failed(why: impl std::fmt::Display) -> Error {
+    Error::Local(format!("the scratch file of the replay: {why}"))
+}
+
+impl Spool {
+    pub(super) fn new(scratch: Scratch) -> Self {
+        Self { scratch, file: None, length: 0 }
+    }
+
+    fn file(&mut self) -> std::io::Result<&Arc<dyn File>> {
+        let Scratch { disk, path } = &self.scratch;
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => {
+                path.parent().map_or(Ok(()), |directory| disk.create_dir_all(directory))?;
+                disk.open(path, Mode::CreatePrivate)?
+            }
+        };
+        Ok(self.file.insert(file))
+    }
+
+    /// Returns the command's offset and size.
+    pub(super) fn push(&mut self, command: Command) -> Result<(u64, usize), Error> {
+        let (bytes, offset) =
+            (Entry { command: Some(command), ..Entry::default() }.encode_to_vec(), self.length);
+        self.file().and_then(|file| file.write_at(&bytes, offset)).map_err(failed)?;
+        self.length += bytes.len() as u64;
+        Ok((offset, bytes.len()))
+    }
+
+    fn get(&mut self, (offset, size): (u64, usize)) -> Result<Command, Error> {
+        let mut bytes = vec![0; size];
+        self.file().and_then(|file| file.read_at(&mut bytes, offset)).map_err(failed)?;
+        Entry::decode(&bytes[..]).map_err(failed)?.command.ok_or_else(|| failed("a command is missing"))
+    }
+}
+
+/// Stops at the first unconfirmed command, so that no later one overtakes it.
+pub(super) async fn submit_pending(hub: &Hub, commands: &mut [Found], spool: &mut Spool, meter: &Meter) {
+    meter.expect(commands.iter().filter(|it| it.is_pending()).map(|it| it.spooled.1 as u64).sum());
+    for found in commands.iter_mut().filter(|it| it.is_pending()) {
+        (found.listed.outcome, found.listed.error) = match submit(hub, found, spool).await {
+            Ok(Reply::Refused(refusal)) => (ReplayOutcome::Refused, Some(explain(refusal))),
+            Ok(reply) if took_effect(&reply) => (ReplayOutcome::Applied, None),
+            Ok(_) => (ReplayOutcome::Unchanged, None),
+            Err(why) => (ReplayOutcome::Unknown, Some(why.to_string())),
+        };
+        if found.listed.outcome == ReplayOutcome::Unknown {
+            return;
+        }
+        meter.advance(found.spooled.1 as u64);
+    }
+}
+
+async fn submit(hub: &Hub, found: &Found, spool: &mut Spool) -> Result<Reply, OperationError> {
+    let mut command = spool.get(found.spooled)?;
+    // The original could replace only an older instance. A newer one is typically the client's own retry.
+    if let Command::StartOrchestration(start) = &mut command
+        && start.reuse.is_some()
+        && hub.instance(&found.id, false).await?.is_none_or(|existing| existing.created >= found.at)
+    {
+        start.reuse = None;
+    }
+    Ok(hub.ask_now(&found.id, command).await?)
+}
+
+fn explain(refusal: Refusal) -> String {
+    let texts = [
+        (Refusal::InstanceNotFound, "the instance does not exist"),
+        (Refusal::InstanceExists, "an instance with this id exists"),
+        (Refusal::NotEnded, "the instance has not ended"),
+        (Refusal::NotFailed, "the instance has not failed"),
+        (Refusal::KeyReused, "another request has used its idempotency key"),
+    ];
+    texts
+        .iter()
+        .find(|(known, _)| *known == refusal)
+        .map_or_else(|| format!("{refusal:?}"), |(_, text)| (*text).to_owned())
+}

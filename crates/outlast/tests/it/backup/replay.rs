@@ -1,0 +1,58 @@
+//! Replay across several restores, and of archives that lack part of the window.
+
+use super::*;
+
+/// The receipt of a replay that must exit with 1.
+fn incomplete(server: &Server) -> Value {
+    let mut program = server.outlast(&words("--quiet -o json backup replay orders --yes"));
+    assert_eq!(program.ended().code(), Some(1), "{}", program.so_far());
+    let receipt: Value = serde_json::from_str(&program.so_far()).expect("it is JSON");
+    assert_eq!(receipt["complete"], false);
+    receipt
+}
+
+fn replace(server: &Server, at: &str) {
+    run(server, &format!("hub restore orders --at {at} --replace --no-preview --yes"));
+    run(server, "hub thaw orders --yes");
+}
+
+#[test]
+fn a_replay_follows_two_restores_and_accounts_for_everything_else() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    start(&server, "orders", "kept-at-first");
+    let late = create(&server, "orders");
+    start(&server, "orders", "discarded");
+    replace(&server, &late);
+    create(&server, "orders");
+    start(&server, "orders", "between");
+    run(&server, "--hub orders dictionary put stock bolts 39");
+    replace(&server, &first);
+    create(&server, "orders");
+
+    let receipt = incomplete(&server);
+    assert_eq!(field(&receipt["unsupported"], "name"), ["put stock/bolts"]);
+    assert_eq!((&receipt["unknown"], &receipt["left_out"][0]["requests"]), (&json!([]), &json!(1)));
+    assert_eq!(instances(&server, "orders"), ["between", "first", "kept-at-first"]);
+    // The hub's own archive shows the first replay, however long ago that was.
+    assert_eq!(field(&run(&server, "backup replay orders --dry-run")["commands"], "outcome"), ["present"; 2]);
+    assert_eq!(field(&run_remedy(&server, &receipt["left_out"][0])["commands"], "id"), ["discarded"]);
+}
+
+#[test]
+fn a_replay_of_an_archive_without_its_end_submits_the_rest_and_fails() {
+    let BackedUp { server, store, first, scratch: _scratch } = BackedUp::start(1, FREQUENT);
+    start(&server, "orders", "uploaded");
+    create(&server, "orders");
+    let mut uploaded = objects(&store, "log");
+    let log = uploaded[0].parent().unwrap().to_owned();
+    uploaded.retain(|it| it.file_name().is_some_and(|name| name.len() == 20));
+    start(&server, "orders", "missing");
+    replace(&server, &first);
+    for path in
+        std::fs::read_dir(log).unwrap().map(|it| it.unwrap().path()).filter(|it| !uploaded.contains(it))
+    {
+        drop(std::fs::remove_file(path));
+    }
+    assert!(incomplete(&server)["unknown"].to_string().contains("outlast hub undelete orders-replaced-"));
+    assert_eq!(instances(&server, "orders"), ["first", "uploaded"]);
+}
