@@ -62,16 +62,10 @@ impl<'a> IntactEntries<'a> {
     }
 
     async fn next(&mut self) -> Result<Option<(LogId, Option<Entry>)>, Error> {
-        while self.range.0 < self.range.1 {
-            match damage(self.read().await)? {
-                Ok(entry) => {
-                    self.range.0 += 1;
-                    return Ok(entry);
-                }
-                Err(error) => (self.range.1, self.entries, self.damage) = (self.range.0, None, Some(error)),
-            }
-        }
-        Ok(None)
+        let read = damage(self.read().await)?;
+        self.range.0 += u64::from(matches!(read, Ok(Some(_))));
+        self.damage = read.as_ref().err().cloned();
+        Ok(read.unwrap_or_default())
     }
 }
 
@@ -92,9 +86,10 @@ pub async fn intact_end(archive: &Archive, partition: u32, index: u64) -> Result
     let mut candidates = snapshots(archive, partition).await?;
     candidates.retain(|it| *it <= index);
     while let (None, Some(snapshot)) = (end.last, candidates.pop()) {
-        end.damage = damage(read_snapshot(archive, partition, snapshot).await)?.err();
-        if end.damage.is_none() {
-            let mut entries = IntactEntries::new(archive, partition, (snapshot - 1, index), &meter);
+        let read = damage(read_snapshot(archive, partition, snapshot).await)?;
+        (end.last, end.damage) = (read.as_ref().ok().copied(), read.err());
+        if end.last.is_some() {
+            let mut entries = IntactEntries::new(archive, partition, (snapshot, index), &meter);
             while let Some((id, entry)) = entries.next().await? {
                 (end.last, end.at) = (Some(id), entry.map_or(end.at, |it| it.at.into()));
             }
@@ -104,7 +99,7 @@ pub async fn intact_end(archive: &Archive, partition: u32, index: u64) -> Result
     Ok(end)
 }
 
-async fn read_snapshot(archive: &Archive, partition: u32, index: u64) -> Result<(), Error> {
+async fn read_snapshot(archive: &Archive, partition: u32, index: u64) -> Result<LogId, Error> {
     let (manifest, _) = archive.bucket.read::<Manifest>(&archive.manifest_path(partition, index)).await?;
     read_pages(archive, partition, &manifest, &Meter::default()).await
 }

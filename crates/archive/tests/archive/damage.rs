@@ -1,12 +1,13 @@
 //! Missing, truncated, altered, moved and newer objects are reported by name.
 
 use archive::objects::Segment;
+use archive::stage::salvage::{committed_end, intact_end};
 use archive::{Error, frame};
 use engine::catalog::EDITION;
 use engine::partition::command::{Command, Entry, ReceiveMessages};
 use prost::Message;
 
-use crate::support::{MemoryStore, Objects, sample, segment_path};
+use crate::support::{MemoryStore, Objects, hub, sample, segment_path, wait};
 
 /// Damages each object that the newest cut needs, one at a time, and returns the errors by path.
 fn errors(damage: impl Fn(&mut Objects, &str)) -> Vec<(String, Error)> {
@@ -110,4 +111,20 @@ fn restore_points_before_the_damage_and_after_a_new_snapshot_remain() {
     assert!(store.restore(None).unwrap_err().is_damage());
     leader.snapshot();
     assert_eq!([Some(10), None].map(|at| store.restore(at).unwrap()), intact);
+}
+
+#[test]
+fn the_intact_part_of_a_log_ends_before_its_first_damaged_segment() {
+    let (store, [mut leader]) = hub();
+    let intact = leader.work(1).upload().snapshot().work(2).upload().state().0;
+    let last = leader.work(3).upload().work(4).upload().state().0;
+    let end = || {
+        wait(intact_end(&leader.archive, 0, last)).map(|it| (it.last.map(|id| id.index), it.damage.is_some()))
+    };
+    assert_eq!(end(), Ok((Some(last), false)));
+    edit(&mut store.objects(), &segment_path(0, intact + 1), |bytes| bytes[35] ^= 2);
+    assert_eq!(end(), Ok((Some(intact), true)));
+    store.objects().retain(|path, _| !path.contains("/pages/"));
+    assert_eq!(end(), Ok((None, true)));
+    assert_eq!(wait(committed_end(&leader.archive, 0)), Ok(last));
 }

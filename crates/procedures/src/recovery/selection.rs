@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use archive::stage::recovery::last_archived;
-use archive::stage::salvage::{IntactEnd, LOG_END, intact_end};
+use archive::stage::salvage::{IntactEnd, LOG_END, committed_end, intact_end};
 use archive::stage::{Entries, Meter};
 use archive::{Archive, Error, Timeline};
 use engine::catalog::HubView;
 use engine::catalog::recovery::{PartitionRecovery, RecoveryJob, Selection, Trigger};
 use engine::id::LogId;
 use engine::recovery::Loss;
-use futures_util::future::try_join_all;
+use futures_util::future::{join, try_join_all};
 use runtime::observe::codes;
 
 use crate::host::unless;
@@ -141,23 +141,23 @@ async fn select_one(
         // The archive holds an earlier lineage of this partition.
         return Ok((choose(job, part, None)?, IntactEnd::default()));
     }
-    let listed = match last_archived(archive, partition).await {
-        Ok(last) => {
-            let selection = choose(job, part, last)?;
-            if check == Check::Ends || !selection.from_archive {
-                return Ok((selection, IntactEnd::default()));
-            }
-            last
+    let (listed, committed) =
+        Box::pin(join(last_archived(archive, partition), committed_end(archive, partition))).await;
+    let committed = committed?;
+    let end = match listed {
+        Ok(Some(last)) if check == Check::Objects && choose(job, part, Some(last))?.from_archive => {
+            Box::pin(intact_end(archive, partition, last.index.max(committed))).await?
         }
-        Err(error) if error.is_damage() => None,
+        Ok(last) => IntactEnd { last, ..IntactEnd::default() },
+        Err(error) if error.is_damage() => Box::pin(intact_end(archive, partition, LOG_END)).await?,
         Err(error) => return Err(error.into()),
     };
-    let end = Box::pin(intact_end(archive, partition, listed.map_or(LOG_END, |it| it.index))).await?;
     let damage = end.damage.as_ref().map(|why| format!("; the backup is damaged: {why}")).unwrap_or_default();
     let mut selection = choose(job, part, end.last).map_err(|why| no_source(format!("{why}{damage}")))?;
-    if let Some(listed) = listed.filter(|it| it.index > selection.last.index) {
+    if committed > selection.last.index {
         selection.set_loss(Loss::Certain);
-        selection.reason = format!("the entries through {} were committed", listed.index);
+        selection.reason =
+            format!("the backup shows that entry {committed} was committed, but cannot restore it");
     }
     selection.reason += &damage;
     Ok((selection, end))

@@ -38,9 +38,13 @@ fn policies_recover_hubs_and_the_receipt_names_broken_relations() {
     let _worker = Program::start(python("relations.py").arg(server.grpc()));
     for number in 0..PARENTS {
         run(server, &format!("--hub orders instance start parent --id p{number}"));
+        run(server, &format!("--hub orders instance start payment --id pay{number}"));
         run(server, &format!("--hub restored instance start unhandled --id p{number}"));
     }
     server.ask_until(&words("--hub orders instance list --custom-status locked"), |it| {
+        items(&it["instances"]).len() == PARENTS
+    });
+    server.ask_until(&words("--hub orders instance list --status completed"), |it| {
         items(&it["instances"]).len() == PARENTS
     });
     cluster.kill(lost);
@@ -105,6 +109,17 @@ fn expected_relations(server: &Server) -> BTreeSet<(String, String)> {
     expected
 }
 
+/// The receipt names exactly the completed payments whose account was lost.
+fn check_lost_effects(server: &Server, effects: &[Value]) {
+    let (alive, accounts) =
+        (instances(server, "orders"), run(server, "--hub orders entity list").to_string());
+    let is_half = |id: &&str| id.starts_with("pay") && !accounts.contains(&format!("@account@{id}\""));
+    let half = BTreeSet::from_iter(alive.keys().map(String::as_str).filter(is_half));
+    let named =
+        effects.iter().filter(|it| it["kind"] == "lost_effect").filter_map(|it| it["instance"].as_str());
+    assert_eq!(BTreeSet::from_iter(named), half);
+}
+
 fn keep_and_repair(server: &Server) {
     let id = recovery(server, "orders", is_blocked_by("has not decided yet"))["id"].clone();
     let show = format!("recovery show {id}");
@@ -113,6 +128,7 @@ fn keep_and_repair(server: &Server) {
         (items(&receipt["broken_relations"]["relations"]), |it: &Value| it.as_str().unwrap().to_owned());
     let found = BTreeSet::from_iter(relations.iter().map(|it| (text(&it["kind"]), text(&it["instance"]))));
     assert_eq!(found, expected_relations(server));
+    check_lost_effects(server, items(&receipt["broken_relations"]["lost_effects"]));
     assert!(found.iter().any(|(kind, _)| kind == "orphaned_lock"), "{found:?}");
 
     let (_, frozen) = found.iter().find(|(kind, _)| kind == "lost_parent").unwrap();

@@ -1,4 +1,4 @@
-"""A worker whose instances keep a child running or an entity locked: `relations.py HOST:PORT`."""
+"""A worker whose instances keep a child running, keep an entity locked or call one: `relations.py HOST:PORT`."""
 
 import sys
 import threading
@@ -17,8 +17,18 @@ def holder(ctx, _):
         yield ctx.wait_for_external_event("release")
 
 
+def payment(ctx, _):
+    yield ctx.call_entity(EntityInstanceId("account", ctx.instance_id), "pay")
+
+
+def account(ctx, _):
+    ctx.set_state(1)
+
+
 with TaskHubGrpcWorker(host_address=sys.argv[1], metadata=[("taskhub", "orders")]) as worker:
     worker.add_orchestrator(parent)
     worker.add_orchestrator(holder)
+    worker.add_orchestrator(payment)
+    worker.add_entity(account)
     worker.start()
     threading.Event().wait()
