@@ -101,7 +101,15 @@ pub async fn intact_end(archive: &Archive, partition: u32, index: u64) -> Result
 
 async fn read_snapshot(archive: &Archive, partition: u32, index: u64) -> Result<LogId, Error> {
     let (manifest, _) = archive.bucket.read::<Manifest>(&archive.manifest_path(partition, index)).await?;
-    read_pages(archive, partition, &manifest, &Meter::default()).await
+    read_pages(archive, partition, &manifest, &Meter::default()).await?;
+    Ok(LogId { term: manifest.term, index })
+}
+
+/// The highest index that the archive shows to be committed, whether or not it can be restored.
+pub async fn committed_end(archive: &Archive, partition: u32) -> Result<u64, Error> {
+    let last = damage(PartitionLog::load(archive, partition).await?.at_or_before(u64::MAX).await)?;
+    let head = archive.head(partition).await?.map_or(0, |it| it.index);
+    Ok(last.ok().flatten().map_or(head, |it| it.index.max(head)))
 }
 
 /// The first and the last index of a partition's archived log, as far as its segments show them.

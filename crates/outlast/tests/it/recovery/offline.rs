@@ -228,7 +228,7 @@ fn a_lagging_survivor_is_offered_newer_backups_and_is_not_blocked_by_a_damaged_o
     start(west, "late", "newer");
     run(west, "backup create late");
     nodes.kill(&["west", "east"]);
-    for page in std::fs::read_dir(store.join(format!("data/{archive}/1/0/pages"))).unwrap() {
+    for page in std::fs::read_dir(store.join("data").join(archive).join("1/0/pages")).unwrap() {
         let path = page.unwrap().path();
         std::fs::write(&path, vec![0; std::fs::read(&path).unwrap().len()]).unwrap();
     }
