@@ -64,7 +64,8 @@ impl BackupService {
         let mut audited = Ok(());
         for (archive, descriptor) in self.archives(selector).await?.1 {
             let (source, meter) = (archive.clone(), Arc::clone(&meter));
-            let work = async move || Ok(read_archive(&source, &descriptor.cluster, &meter).await?);
+            let may_write = Box::pin(self.stores.may_pin(&archive)).await;
+            let work = async move || Ok(read_archive(&source, &descriptor.cluster, &meter, may_write).await?);
             audited = audited.and(self.stores.staging(&archive, work).await);
         }
         if let Some(view) = own {
@@ -121,10 +122,13 @@ impl BackupService {
 }
 
 /// Reads an archive and its cluster's catalog snapshots. Fails if it finds damage that was not marked yet.
-async fn read_archive(archive: &Archive, cluster: &str, meter: &Meter) -> Result<(), Error> {
+async fn read_archive(archive: &Archive, cluster: &str, meter: &Meter, may_write: bool) -> Result<(), Error> {
     let markers = Markers::load(archive).await?;
     let mut found = Timeline::load(archive).await?.audit(Some(meter)).await?;
     found.extend(archive.bucket.audit_catalogs(cluster).await?);
+    if !may_write {
+        return found.into_iter().find(|error| !markers.has(error)).map_or(Ok(()), Err);
+    }
     let outcome = mark_new(archive, &markers, found.clone()).await;
     // A marker that stays costs readers one request.
     drop(markers.retain(archive, &found).await);
