@@ -134,7 +134,7 @@ pub(crate) fn offline_bucket(
     config: &runtime::config::Backup,
     disk: &dyn platform::Disk,
 ) -> Result<archive::Bucket, OperationError> {
-    let store = store::Stores::default().connect(&url.parse()?, config, disk)?;
+    let store = store::Stores::default().connect(&url.parse()?, config, disk)?.store();
     Ok(archive::Bucket { store, edition: BACKUP_SINCE })
 }
 
