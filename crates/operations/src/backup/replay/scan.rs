@@ -102,15 +102,15 @@ impl Scan {
     }
 
     fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
-        let (Logged { archive, partition, .. }, index) = (&logged, logged.id.index);
+        let (archive, partition, index) = (logged.archive, logged.partition, logged.id.index);
         let (applied, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
         let Some(mut command) = logged.entry.command.filter(|_| applied != Some(false)) else {
             return Ok(());
         };
-        let Some(request) = client_request((*partition, index), at, &command) else { return Ok(()) };
+        let Some(request) = client_request((partition, index), at, &command) else { return Ok(()) };
         let own_id = format!("replay:{archive}:{}", request.position);
         let (key, is_repeat) = self.assign_key(&mut command, own_id, archive, applied.is_some());
-        let log = if *archive == self.receipt.archive {
+        let log = if archive == self.receipt.archive {
             partition.to_string()
         } else {
             format!("{archive}:{partition}")
@@ -119,7 +119,7 @@ impl Scan {
             return Ok(());
         }
         let (options, position) = (&self.request.options, format!("{log}.{index}"));
-        let is_kept = self.kept.iter().any(|it| it.archive == *archive && index <= it.through.of(*partition));
+        let is_kept = self.kept.iter().any(|it| it.archive == archive && index <= it.through.of(partition));
         let is_present = is_repeat || (is_kept && !options.again);
         let LostRequest { at: time, kind: word, id: text, name, .. } = request;
         let Some((kind, id)) = describe(&command).map(|it| it.0).zip(instance_or_entity(&text)) else {
