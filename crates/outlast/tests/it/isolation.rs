@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
+use crate::until::until_it_is;
 
 fn limit(arguments: &str) -> Vec<&str> {
     ["hub", "limit", "default"].into_iter().chain(arguments.split_whitespace()).collect()
@@ -37,6 +38,7 @@ fn limits_are_validated_merged_and_kept_across_a_restart() {
     scenario("oversized", &server.grpc());
     let stuck = server.ask_until(&["instance", "show", "large"], |it| it["waiting_for"]["code"] == "OL-3009");
     assert!(stuck["waiting_for"].to_string().contains("--max-work-item"), "{stuck}");
+    until_it_is(|| server.get("/api/v1/health"), |it| it.contains("OL-3009") && it.contains("[worker 127."));
 
     server.ask(&limit("--max-work-item 16MiB"));
     server.ask(&limit("--activity mail --max-concurrent 2 --timeout 90s"));

@@ -6,7 +6,7 @@ mod delivery;
 mod limits;
 mod takeover;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -92,6 +92,8 @@ impl Measure {
 struct Inner {
     matcher: Matcher,
     narrowing: Narrowing,
+    /// The workers that got the last attempt of recent items.
+    last_attempts: VecDeque<(Arc<Work>, String)>,
     routes: BTreeMap<StreamId, Arc<Route>>,
     closed: bool,
 }

@@ -22,6 +22,9 @@ use crate::dispatch::size::is_near_limit;
 use crate::dispatch::token::TokenRef;
 use crate::dispatch::work_item::{self, Encoded, Item, Past};
 
+/// Items whose last worker is remembered until they are marked as stuck.
+const LAST_ATTEMPTS_MAX: usize = 1_000;
+
 /// A worker's free slot, reserved for one item. Dropping it unused requeues the item.
 #[derive(Debug)]
 pub struct Grant {
@@ -77,7 +80,7 @@ impl Grant {
         }
         let attempt = self.assignment.attempt;
         if attempt > shell.options.attempts_max {
-            let reason = work_item::failed_too_often(attempt - 1);
+            let reason = self.name_worker(work_item::failed_too_often(attempt - 1), &self.last_worker());
             return Some(self.refuse(&item, &codes::REDELIVERED_TOO_OFTEN, reason));
         }
         let bytes_max = self.bytes_max();
@@ -110,16 +113,43 @@ impl Grant {
                 if self.dispatch.change(|matcher| matcher.reroute_large(self.assignment.hand_out, size)) {
                     return None;
                 }
-                let reason = work_item::too_large(bytes, bytes_max);
+                let reason = self.name_worker(work_item::too_large(bytes, bytes_max), self.worker());
                 let stuck = self.refuse(&item, &codes::WORK_ITEM_TOO_LARGE, reason);
                 return Some(item.fail_large_call(bytes, bytes_max).unwrap_or(stuck));
             }
         };
+        if attempt == shell.options.attempts_max {
+            self.record_last_attempt();
+        }
         self.warn_if_large(token.instance, bytes.len());
         if let (true, Some(route)) = (self.hand_out(&item, &token, past), &self.route) {
             route.send(bytes);
         }
         None
+    }
+
+    fn worker(&self) -> &str {
+        self.route.as_ref().map_or("", |route| &route.label)
+    }
+
+    fn record_last_attempt(&self) {
+        let mut inner = self.dispatch.lock();
+        inner.last_attempts.truncate(LAST_ATTEMPTS_MAX - 1);
+        inner.last_attempts.push_front((self.work(), self.worker().to_owned()));
+    }
+
+    fn last_worker(&self) -> String {
+        let inner = self.dispatch.lock();
+        let found = inner.last_attempts.iter().find(|(work, _)| *work == self.assignment.work);
+        found.map(|(_, worker)| worker.clone()).unwrap_or_default()
+    }
+
+    /// An activity's reason is for its orchestration, not for an operator.
+    fn name_worker(&self, reason: String, worker: &str) -> String {
+        if worker.is_empty() || self.assignment.work.kind() == Kind::Activity {
+            return reason;
+        }
+        format!("{reason} [worker {worker}]")
     }
 
     fn warn_if_large(&self, instance: &str, bytes: usize) {
