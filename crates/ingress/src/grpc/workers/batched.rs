@@ -26,6 +26,7 @@ use tonic::Status;
 use super::answers;
 use super::replay_check::Sender;
 use super::result_batches::{ResultBatches, Settled};
+use super::retention::StreamEnd;
 use super::stream::{self, WorkItems};
 use super::wire::FromWorker;
 use crate::grpc::call::Call;
@@ -107,6 +108,13 @@ struct Work {
     /// How often the stream was polled, and whether the last poll returned a message.
     asked: u64,
     is_sending: bool,
+}
+
+impl Drop for Work {
+    /// Results travel on this stream, so they may be lost with it.
+    fn drop(&mut self) {
+        self.items.end(StreamEnd::Dismissed);
+    }
 }
 
 /// Tracks unsettled responses by message number.

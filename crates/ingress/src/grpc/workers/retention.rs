@@ -83,7 +83,7 @@ pub(super) enum StreamEnd {
     Closed,
     /// By the server, after everything that it had sent.
     TokenExpired,
-    /// The worker cannot respond through this node any more.
+    /// The worker's results may not reach this node any more.
     Dismissed,
 }
 

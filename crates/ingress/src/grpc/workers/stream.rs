@@ -212,6 +212,13 @@ impl WorkItems {
         self.attachment.iter().for_each(|attachment| attachment.items.stop_deliveries());
     }
 
+    /// Ends the worker's attachment, unless it has ended already.
+    pub(super) fn end(&mut self, end: StreamEnd) {
+        if let Some(attachment) = self.attachment.take() {
+            attachment.end(end);
+        }
+    }
+
     /// The next item or ping, or why the stream must end.
     fn poll_attached(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, (Status, StreamEnd)>> {
         let Some(attachment) = &mut self.attachment else { return Poll::Pending };
@@ -273,7 +280,7 @@ impl Stream for WorkItems {
                 Err(ended) => ended,
             };
             let may_discard = self.attachment.as_ref().is_some_and(Attachment::may_discard_unread);
-            self.attachment.take().into_iter().for_each(|attachment| attachment.end(end));
+            self.end(end);
             if end != StreamEnd::TokenExpired || !may_discard {
                 return Poll::Ready(Some(Err(why)));
             }
@@ -289,7 +296,7 @@ impl Stream for WorkItems {
 
 impl Drop for WorkItems {
     fn drop(&mut self) {
-        self.attachment.take().into_iter().for_each(|attachment| attachment.end(StreamEnd::Closed));
+        self.end(StreamEnd::Closed);
     }
 }
 

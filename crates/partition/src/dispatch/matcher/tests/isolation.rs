@@ -58,7 +58,9 @@ fn restarts_delay_long_activities_only_briefly() {
     table.wait(100);
     assert_eq!(table.one().attempt, 1);
     table.offer(&turn("b"));
-    assert_eq!(table.works(), [turn("b")]);
+    let unsuspected = table.one();
+    assert_eq!(*unsuspected.work, turn("b"));
+    table.answer(&unsuspected, Ended::Accepted);
     table.wait(30_000);
     assert_eq!(table.taken().len(), 19);
 }
