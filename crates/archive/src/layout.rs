@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::catalog::HubView;
+use engine::catalog::backup::BACKUP_SINCE;
 use engine::partition::command::Moment;
 use engine::time::Timestamp;
 use prost::Message;
@@ -256,7 +257,9 @@ impl Archive {
 
     /// Claims the hub for a restored cluster. Returns the claim that won.
     pub async fn supersede(&self, claim: &Claim) -> Result<Claim, Error> {
-        self.bucket.create(&self.path("superseded"), claim).await?;
+        // The old owner may run an earlier cluster version, and must be able to read it.
+        let bucket = Bucket { edition: BACKUP_SINCE, ..self.bucket.clone() };
+        bucket.create(&self.path("superseded"), claim).await?;
         Ok(self.bucket.read(&self.path("superseded")).await?.0)
     }
 }

@@ -80,7 +80,7 @@ async fn thaw(
         hub,
         reasons: Vec::from_iter(plan.reasons),
         under_replicated: plan.under_replicated,
-        supersedes: plan.supersedes.map(|origin| origin.archive),
+        supersedes: plan.supersedes.map(|origin| origin.taken_archive().to_owned()),
         blocker_ends_in_ms: plan.blocker.as_ref().and_then(|it| it.ends_in?.as_millis().try_into().ok()),
         blocker: plan.blocker.map(|it| it.why),
         applied,

@@ -87,7 +87,10 @@ impl<'a> Owners<'a> {
                     continue;
                 }
                 Some(it) if it.cause() == Cause::Deleted && (is_news || listed.is_none()) => {
-                    format!("it was deleted at {}; pass an earlier time with --at", show_time(it.time()))
+                    format!(
+                        "it was deleted at {}; run `outlast hub restore {name} --from {url} --as {name}`",
+                        show_time(it.time())
+                    )
                 }
                 _ if listed.is_some() => continue,
                 Some(it) if it.cluster != cluster => format!("cluster {} has taken it over", it.cluster),
