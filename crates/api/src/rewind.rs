@@ -26,6 +26,8 @@ pub struct RewindQuery {
     pub to: Option<u64>,
     /// With `to`: refuse unless the instance still has this execution ID, normally that of the preview.
     pub execution: Option<String>,
+    /// Continue the critical section in which the instance failed, although its entities may have changed since.
+    pub relock: Option<bool>,
     /// Only return the plan.
     pub dry_run: Option<bool>,
 }

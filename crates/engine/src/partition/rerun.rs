@@ -27,6 +27,7 @@ pub struct Restart {
 
 /// Resumes a failed instance by removing the failed steps from its history, so that they run again.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "fields of a stored command")]
 pub struct Rewind {
     /// The instance id.
     #[prost(string, tag = "1")]
@@ -44,6 +45,9 @@ pub struct Rewind {
     /// Resets the instance to this point instead, whatever its status. Needs edition 6.
     #[prost(message, optional, tag = "5")]
     pub to: Option<ResetPoint>,
+    /// Continues a critical section although others may have used its entities since the failure. Needs edition 6.
+    #[prost(bool, tag = "6")]
+    pub relock: bool,
 }
 
 /// The first history event that a reset discards.

@@ -148,7 +148,14 @@ impl World {
             }
             _ => {
                 let to = flag.then(|| ResetPoint { event: self.dice.next() % 8, execution: String::new() });
-                Command::Rewind(Rewind { instance, request, all_failures: text.is_some(), reason: text, to })
+                Command::Rewind(Rewind {
+                    instance,
+                    request,
+                    all_failures: text.is_some(),
+                    reason: text,
+                    relock: !flag,
+                    to,
+                })
             }
         }
     }

@@ -14,6 +14,7 @@ pub(crate) fn command(words: &Words, request: Option<RequestId>) -> Rewind {
         request,
         reason: words.get("reason"),
         all_failures: words.has("all"),
+        relock: words.has("relock"),
         to,
     }
 }

@@ -98,6 +98,7 @@ pub(super) const ACTIONS: &[Action] = &[
             INSTANCE,
             REASON,
             field("all-failures", "Also retry failed steps that the code may have handled", Flag),
+            field("relock", "Continue a critical section whose entities may have changed", Flag),
         ],
         call: |hub, form| Ok(rewind::request(hub, form, None)?.into()),
         result: "instance",

@@ -15,6 +15,7 @@ pub(super) fn request(hub: &str, form: &Params, dry_run: Option<bool>) -> Result
     let to = form.has("to").then(|| form.number("to")).transpose()?;
     let query = RewindQuery {
         all_failures: form.has("all-failures"),
+        relock: form.has("relock").then_some(true),
         to,
         execution: form.optional("execution"),
         dry_run,

@@ -45,11 +45,12 @@ async fn rewind(
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Rewound>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
-    let RewindQuery { all_failures, to, execution, dry_run } = query;
-    if (to.is_some() && all_failures) || (to.is_none() && execution.is_some()) {
+    let RewindQuery { all_failures, to, execution, relock, dry_run } = query;
+    let relock = relock == Some(true);
+    if (to.is_some() && (all_failures || relock)) || (to.is_none() && execution.is_some()) {
         return Err(Problem::new(
             &codes::PARAMETER_INVALID,
-            "`execution` requires `to`, and `all_failures` excludes it",
+            "`execution` requires `to`, which excludes `all_failures` and `relock`",
         ));
     }
     let (id, is_dry) = (path.id, dry_run == Some(true));
@@ -58,10 +59,11 @@ async fn rewind(
         request: repeat.request,
         reason: parse_reason(body)?.or_else(|| to.map(|event| format!("reset to event {event}"))),
         all_failures,
+        relock,
         to: to.map(|event| ResetPoint { event, execution: execution.unwrap_or_default() }),
     };
     let hub = app.hub(&path.hub).await?;
-    if (is_dry || to.is_some()) && !app.node()?.catalog().has_edition(RESET_SINCE).await? {
+    if (is_dry || relock || to.is_some()) && !app.node()?.catalog().has_edition(RESET_SINCE).await? {
         return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
     }
     let preview = preview(&app, &hub, &id, &command).await?;
@@ -105,6 +107,13 @@ fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
         Obstacle::NotFound | Obstacle::NotFailed | Obstacle::TooLarge | Obstacle::UsedEntities => {
             return refused(blocked.into(), id);
         }
+        Obstacle::LostLocks => {
+            let detail = format!(
+                "instance {:?} failed in a critical section, and its entities may have changed since; check them, then pass --relock",
+                id.as_str()
+            );
+            return Problem::new(&codes::REWIND_IMPOSSIBLE, detail);
+        }
         Obstacle::NoSuchEvent => "its history has no such event, or no turn yet",
         Obstacle::OtherExecution => "it has a new execution with other event numbers",
         Obstacle::CriticalSection => "the event is inside a critical section",
@@ -117,7 +126,8 @@ fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
 }
 
 fn plan(preview: Preview, is_reset: bool) -> RewindPlan {
-    let Preview { execution, steps, omitted, notified_parent, unlocked, only_replays, .. } = preview;
+    let Preview { execution, steps, omitted, notified_parent, unlocked, relocked, only_replays, .. } =
+        preview;
     let repeats =
         |kind: &str| steps.iter().any(|it| it.fate() == Fate::RunsAgain && it.kind.starts_with(kind));
     let kept = steps.iter().rfind(|it| only_replays && it.fate() == Fate::StaysFailed);
@@ -141,6 +151,9 @@ fn plan(preview: Preview, is_reset: bool) -> RewindPlan {
         }),
         notified_parent
             .map(|it| format!("Its parent {it:?} keeps the previous outcome unless it is rewound too.")),
+        (!relocked.is_empty()).then(|| {
+            format!("It locks {} again, which others may have used since it failed.", relocked.join(", "))
+        }),
         (omitted > 0).then(|| format!("{omitted} more steps are not listed.")),
     ];
     let steps = steps.into_iter().map(|step| {

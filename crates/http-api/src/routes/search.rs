@@ -232,7 +232,7 @@ impl Operation {
                 request,
                 reason,
                 all_failures: self.all_failures == Some(true),
-                to: None,
+                ..Rewind::default()
             }),
             BulkAction::Restart => Command::Restart(Restart {
                 instance,

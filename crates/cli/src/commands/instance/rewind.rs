@@ -16,6 +16,7 @@ use crate::output::{self, Column, Document, cell, column};
 #[command(mut_arg("dry_run", |arg| {
     arg.conflicts_with(Resettable::<clap::Id>::Reset).help("Only list what would run again or, with a filter, count the instances")
 }))]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct Rewind {
     #[command(flatten)]
     targets: Targets,
@@ -25,6 +26,9 @@ pub(crate) struct Rewind {
     /// Reset one instance of any status: run the step with this number in `instance history` again, and all later ones
     #[arg(long, value_name = "EVENT", conflicts_with_all = ["filter", "all_failures"])]
     to: Option<u64>,
+    /// Continue the critical section in which the instance failed, although its entities may have changed since
+    #[arg(long, conflicts_with_all = ["filter", "to"])]
+    relock: bool,
 }
 
 const REWOUND: &[Column<Outcome<Rewound>>] = &[
@@ -45,7 +49,7 @@ const STEPS: &[Column<RewindStep>] = &[
 
 impl Rewind {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { targets: Targets { selection, reason }, all_failures, to } = self;
+        let Self { targets: Targets { selection, reason }, all_failures, to, relock } = self;
         if selection.is_filter() {
             let all_failures = Some(all_failures);
             let request =
@@ -53,7 +57,8 @@ impl Rewind {
             return selection.apply(request, global).await;
         }
         let (ids, reason) = (batch::ids(selection.ids)?, api::Reason { reason });
-        let mut query = RewindQuery { all_failures, to, ..RewindQuery::default() };
+        let mut query =
+            RewindQuery { all_failures, to, relock: relock.then_some(true), ..RewindQuery::default() };
         if selection.dry_run || to.is_some() {
             let [id] = ids.as_slice() else {
                 return Err(Failed::usage(

@@ -112,6 +112,7 @@ pub(crate) struct InstanceRow {
 
 /// Entity locks, requested or held. An execution that holds locks cannot request more.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "fields of a stored row")]
 pub(crate) struct OpenSection {
     /// The orchestration's own name for it.
     #[prost(string, tag = "1")]
@@ -125,6 +126,9 @@ pub(crate) struct OpenSection {
     /// The initial route of its request. A cancellation takes the same route.
     #[prost(int32, tag = "4")]
     pub(crate) way: i32,
+    /// A rewind has requested locks that the code assumes it holds, so no turn runs until they are granted.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_relocking: bool,
 }
 
 impl OpenSection {
@@ -237,7 +241,9 @@ impl Instance {
 
     /// Whether a turn is ready for dispatch.
     pub(crate) fn has_turn(&self) -> bool {
-        self.status().is_runnable() && self.row.inbox.as_ref().is_some_and(|inbox| inbox.length() > 0)
+        self.status().is_runnable()
+            && !self.row.section.as_ref().is_some_and(|it| it.is_relocking)
+            && self.row.inbox.as_ref().is_some_and(|inbox| inbox.length() > 0)
     }
 
     pub(crate) fn begun(&self) -> LogId {

@@ -118,12 +118,11 @@ def a_bad_release_repeats_and_loses_nothing():
     broken.add("release")
     for id in ("order", "transfer"):
         hub.raise_orchestration_event(id, "wake")
-    assert ended("order") == "FAILED"
-    eventually("the hold", lambda: run("instance count --status held")["count"], 1)
+        assert ended(id) == "FAILED"
     hub.raise_orchestration_event("order", "approval", data="approved")
     broken.clear()
     assert "No step runs again" in run("instance rewind order")["instances"][0]["plan"]["warnings"][0]
-    run("instance resume transfer")
+    run("instance rewind transfer")
     assert (ended("order"), runs["card"], ended("transfer")) == ("approved", 1, "moved")
     assert [run(f"entity show {it}")["state"] for it in ACCOUNTS] == [-10, 10]
 

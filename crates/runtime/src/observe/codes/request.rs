@@ -156,7 +156,7 @@ super::codes! { REQUEST_CODES
     Error REWIND_IMPOSSIBLE "OL-2042" "instance cannot be rewound" {
         "The orchestration failed while holding entity locks that have since been released, or while waiting for an entity operation that would run twice. Rewind is also rejected if the history exceeds 16 MiB, or if it would write more than 32 MiB for sub-orchestrations, each of which gets a copy of the reason."
         "Nothing was changed."
-        "Check what the entities have already done. Then reset the instance to its lock request or entity call with `outlast instance rewind ID --to 5`, using that event's number. `outlast instance restart ID` runs every step again."
+        "Check what the entities have already done. Then continue the critical section with `outlast instance rewind ID --relock`, or repeat the lock request or call with `outlast instance rewind ID --to 5`, using that event's number. `outlast instance restart ID` runs every step again."
     }
     Error RESET_POINT_INVALID "OL-2160" "instance cannot be reset to this event" {
         "The event does not exist, lies inside a critical section, or follows an entity call that has no reply. The history may also have been replaced since the preview."

@@ -227,9 +227,28 @@ fn open_section(
         let granted = granted(state, id);
         return state.push_inbox(instance, Addressee::Execution, &granted);
     }
-    instance.row.section =
-        Some(Box::new(OpenSection { id, entities: entities.clone(), granted: false, way: way.into() }));
+    instance.row.section = Some(Box::new(OpenSection {
+        id,
+        entities: entities.clone(),
+        granted: false,
+        is_relocking: false,
+        way: way.into(),
+    }));
     state.send_lock_request(LockEntities { section, entities, position: 0, way: way.into() })
+}
+
+/// Requests the locks of a rewound instance again. `is_entered`: its history already has their grant.
+pub(in crate::partition::apply) fn reopen_section(
+    state: &mut State,
+    instance: &mut Instance,
+    request: &EntityLockRequested,
+    is_entered: bool,
+) -> Loaded<()> {
+    open_section(state, instance, request, LockRoute::FromOrchestration)?;
+    if let Some(section) = &mut instance.row.section {
+        section.is_relocking = is_entered;
+    }
+    Ok(())
 }
 
 fn granted(state: &State, critical_section_id: String) -> HistoryEvent {
@@ -246,8 +265,10 @@ pub(in crate::partition::apply) fn receive_grant(state: &mut State, message: &Lo
     let waiting = instance.row.section.as_mut().filter(|open| open.id == wanted.id && !open.granted);
     let Some(section) = waiting else { return Ok(()) };
     section.granted = true;
-    let granted = granted(state, wanted.id.clone());
-    state.push_inbox(&mut instance, Addressee::Execution, &granted)?;
+    if !std::mem::take(&mut section.is_relocking) {
+        let granted = granted(state, wanted.id.clone());
+        state.push_inbox(&mut instance, Addressee::Execution, &granted)?;
+    }
     state.store(&mut instance)?;
     state.offer_turn(&instance);
     Ok(())

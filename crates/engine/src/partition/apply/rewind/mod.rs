@@ -11,6 +11,7 @@ mod plan;
 pub mod preview;
 mod reset;
 mod retries;
+mod section;
 pub(super) mod unfail;
 
 use std::collections::BTreeMap;
@@ -58,6 +59,9 @@ fn rewind(state: &mut State, old: &Instance, command: &Rewind) -> Loaded<Reply> 
     write_history(state, &mut instance, std::mem::take(&mut plan.history), &rewound)?;
     children::relink(state, &mut instance, children, &plan, reason)?;
     reopen(state, &mut instance, old, plan.open)?;
+    if let Some(section) = &plan.section {
+        asking::reopen_section(state, &mut instance, &section.request, section.is_entered)?;
+    }
     if !plan.begins_new_turn {
         state.push_inbox(&mut instance, Addressee::Nobody, &rewound)?;
     }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::causes::is_non_deterministic;
 use super::preview::{Blocked, Fate, Obstacle};
-use super::reset;
-use super::unfail::{History, Passed, Role, role, unfail};
+use super::reset::{self, Point};
+use super::section::{self, Unfinished};
+use super::unfail::{History, Passed, Role, holds_locks, role, unfail};
 use crate::event::{EventKind, HistoryEvent, SubOrchestrationInstanceCreated};
 use crate::limits::REWIND_BYTES_MAX;
 use crate::partition::command::{ChildRewind, RESET_SINCE, Rewind};
@@ -34,6 +35,8 @@ pub(super) struct Plan {
     pub(super) child_mode: ChildRewind,
     /// The index from which children are terminated.
     pub(super) first_discarded_child: Option<usize>,
+    /// The locks to take again.
+    pub(super) section: Option<Unfinished>,
     /// For the preview, by position in the old history.
     pub(super) fates: BTreeMap<usize, Fate>,
 }
@@ -55,7 +58,7 @@ impl Plan {
                 return Ok(Err(Obstacle::OtherExecution.into()));
             }
             let point = usize::try_from(to.event.wrapping_sub(1)).unwrap_or(usize::MAX);
-            return Ok(reset::plan(instance, history, inbox, &children, point));
+            return Ok(reset::plan(instance, history, inbox, &children, Point::Chosen(point)));
         }
         let passed = if command.all_failures { Passed::All } else { Passed::IfTheCause };
         let passed = if state.edition >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };
@@ -65,10 +68,22 @@ impl Plan {
             && is_non_deterministic(&history)
             && let Some(last) = history.iter().rposition(|(_, event)| matches!(role(event), Role::TurnBegins))
         {
-            let plan = reset::plan(instance, history, inbox, &children, last);
-            return Ok(plan.map_err(|it| Blocked { obstacle: Obstacle::UsedEntities.into(), ..it }));
+            let Ok(plan) = reset::plan(instance, history, inbox, &children, Point::FailedTurn(last)) else {
+                return Ok(Err(Obstacle::UsedEntities.into()));
+            };
+            let section = section::find(&plan);
+            if !command.relock && section.as_ref().is_some_and(|it| it.reads > 0) {
+                return Ok(Err(Obstacle::LostLocks.into()));
+            }
+            return Ok(Ok(Self { section, ..plan }));
         }
-        Ok(unfail(history, &children, passed, state.edition).map_err(Blocked::from))
+        Ok(match unfail(history, &children, passed, state.edition) {
+            Ok(plan) if command.relock => Ok(Self { section: section::find(&plan), ..plan }),
+            Ok(plan) if holds_locks(plan.history.iter().map(|(_, event)| event)) => {
+                Err(Obstacle::LostLocks.into())
+            }
+            plan => plan.map_err(Blocked::from),
+        })
     }
 
     /// Keeps an event in the history, or delivers it if no worker has seen it.

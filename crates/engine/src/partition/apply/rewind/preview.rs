@@ -35,6 +35,9 @@ pub struct Preview {
     /// The code would see the same results as before, and no step would be retried.
     #[prost(bool, tag = "7")]
     pub only_replays: bool,
+    /// Entities that would be locked again.
+    #[prost(string, repeated, tag = "8")]
+    pub relocked: Vec<String>,
 }
 
 /// An affected step or external event.
@@ -105,6 +108,8 @@ pub enum Obstacle {
     CriticalSection = 6,
     /// An entity call before the point has no reply.
     OpenCall = 7,
+    /// The instance failed in a critical section, and needs [`Rewind::relock`].
+    LostLocks = 8,
 }
 
 impl From<Obstacle> for Blocked {
@@ -119,7 +124,7 @@ impl From<Blocked> for Refusal {
             Obstacle::NotFound => Self::InstanceNotFound,
             Obstacle::NotFailed => Self::NotFailed,
             Obstacle::TooLarge => Self::HistoryTooLarge,
-            Obstacle::UsedEntities => Self::UsedEntities,
+            Obstacle::UsedEntities | Obstacle::LostLocks => Self::UsedEntities,
             Obstacle::NoSuchEvent
             | Obstacle::OtherExecution
             | Obstacle::CriticalSection
@@ -174,6 +179,7 @@ pub fn preview(rows: &WorkingSet, command: &Rewind) -> Result<Preview, Needs> {
             .filter(|it| it.granted)
             .map(|it| it.entities.clone())
             .unwrap_or_default(),
+        relocked: plan.section.map(|it| it.request.lock_set).unwrap_or_default(),
         only_replays: !retries && command.to.is_none(),
     })
 }

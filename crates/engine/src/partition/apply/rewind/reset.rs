@@ -19,14 +19,22 @@ use crate::partition::state::history::Audience;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::status::Status;
 
-/// `point` is a position in the history `events`.
+/// The position in the history from which events are discarded.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Point {
+    Chosen(usize),
+    /// May be inside a critical section.
+    FailedTurn(usize),
+}
+
 pub(super) fn plan(
     instance: &Instance,
     mut events: History,
     inbox: Vec<HistoryEvent>,
     children: &[ChildRow],
-    point: usize,
+    from: Point,
 ) -> Result<Plan, Blocked> {
+    let (Point::Chosen(point) | Point::FailedTurn(point)) = from;
     let recorded = events.len();
     events.extend(inbox.into_iter().map(|event| (Audience::All, event)));
     let reading = read(&events, children, FinalTimers::default(), RESET_SINCE);
@@ -35,7 +43,11 @@ pub(super) fn plan(
     }
     let point =
         reading.steps.iter().find(|step| step.answered == Some(point)).map_or(point, |step| step.asked);
-    check_point(&events, recorded, &reading, point)?;
+    if let Err(blocked) = check_point(&events, recorded, &reading, point)
+        && (matches!(from, Point::Chosen(_)) || blocked.obstacle() != Obstacle::CriticalSection)
+    {
+        return Err(blocked);
+    }
     // A turn that keeps no action runs again at the current time, so that its timers are not overdue.
     let turn = reading.turns.get(reading.turn_of(point)).copied().unwrap_or(point);
     let keeps_action = events.iter().take(point).skip(turn).any(|(_, event)| is_action(event));
@@ -116,7 +128,7 @@ fn check_point(events: &History, recorded: usize, reading: &Reading, point: usiz
     for (at, (_, event)) in events.iter().enumerate().take(recorded) {
         if locks == 0 && at <= call && !matches!(role(event), Role::Succeeds(_) | Role::Fails(..)) {
             valid.insert(at);
-        } else if locks > 0 && at == point {
+        } else if locks > 0 && at == point && at <= call {
             obstacle = Obstacle::CriticalSection;
         }
         if let Some(EventKind::EntityLockRequested(request)) = &event.kind {

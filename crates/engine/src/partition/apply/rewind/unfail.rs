@@ -290,10 +290,6 @@ pub(super) fn unfail(
             gone.insert(at);
         }
     }
-    let stays = |at: usize| !gone.contains(&at);
-    if holds_locks(history.iter().enumerate().filter(|(at, _)| stays(*at)).map(|(_, (_, event))| event)) {
-        return Err(Obstacle::UsedEntities);
-    }
     let repeated = gone.iter().filter(|at| history.get(**at).is_some_and(|(_, event)| is_action(event)));
     plan.fates.extend(repeated.map(|at| (*at, Fate::RunsAgain)));
     reading.final_timers.remove_with_failures(&mut history, &mut gone);
@@ -403,7 +399,7 @@ pub(super) fn failure(event: &HistoryEvent) -> Option<&FailureDetails> {
 }
 
 /// Whether the events leave locks held. These were released when the orchestration failed.
-fn holds_locks<'a>(events: impl Iterator<Item = &'a HistoryEvent>) -> bool {
+pub(super) fn holds_locks<'a>(events: impl Iterator<Item = &'a HistoryEvent>) -> bool {
     let mut held = BTreeSet::new();
     for event in events {
         match &event.kind {
