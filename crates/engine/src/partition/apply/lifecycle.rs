@@ -132,7 +132,8 @@ pub(super) fn end(
         result: output.clone(),
         failure_details: failure.clone(),
     };
-    if state.edition >= RESET_SINCE || (ending == Ending::Failed && state.edition >= UNREAD_KEPT_SINCE) {
+    let can_be_reset = state.edition >= RESET_SINCE && instance.row.started_at.is_some();
+    if can_be_reset || (ending == Ending::Failed && state.edition >= UNREAD_KEPT_SINCE) {
         state.unread_events(instance)?.iter().for_each(|raised| addition.push_hidden(raised));
     }
     addition.push_hidden(&event(state.at, EventKind::ExecutionCompleted(completed)));
