@@ -240,7 +240,7 @@ groups:
         expr: max by (hub, code) (outlast_backup_problem{code=~"OL-6008|OL-6015|OL-6016|OL-6040|OL-6041"}) > 0
         labels: { severity: critical }
         annotations:
-          summary: "The backup of task hub {{ $labels.hub }} failed verification, or another cluster uses it"
+          summary: "The backup of task hub {{ $labels.hub }} failed verification or cannot be read, or another cluster uses it"
           next: "outlast explain {{ $labels.code }}"
       - alert: OutlastDrillOverdue
         expr: max by (kind) (outlast_drill_due_timestamp_seconds) < time() or max by (kind) (outlast_drill_failed) > 0

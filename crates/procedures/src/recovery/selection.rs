@@ -69,6 +69,7 @@ pub async fn select(
     }
     for selection in selections.iter_mut().filter(|it| it.loss() != Loss::Impossible) {
         selection.reason += "; the backup could not be read, and may hold later writes";
+        selection.reason += &format!(" ({}: {})", error.code().id, error.code().title);
     }
     Ok((selections, Some(error)))
 }

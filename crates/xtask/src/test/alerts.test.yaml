@@ -236,7 +236,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, hub: orders, code: OL-6015 }
             exp_annotations:
-              summary: The backup of task hub orders failed verification, or another cluster uses it
+              summary: The backup of task hub orders failed verification or cannot be read, or another cluster uses it
               next: outlast explain OL-6015
   - name: one drill becomes overdue and another fails
     interval: 1m
