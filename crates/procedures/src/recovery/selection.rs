@@ -63,7 +63,7 @@ pub async fn select(
         Err(error) => error,
     };
     let mut selections = of_replicas.map_err(|why| no_source(format!("{why}; {error}")))?;
-    if must_wait(job, &selections) && error.code() != &codes::BACKUP_FORKED {
+    if must_wait(job, &selections, &error) && error.code() != &codes::BACKUP_FORKED {
         let why = format!("the backup may hold later writes than the surviving replicas: {error}");
         return Err(OperationError::Coded(error.code(), why));
     }
@@ -75,8 +75,13 @@ pub async fn select(
 }
 
 /// Whether continuing from the replicas would risk more than an operator has accepted, or will review.
-fn must_wait(job: &RecoveryJob, of_replicas: &[Selection]) -> bool {
-    let is_unattended = job.trigger() == Trigger::Automatic;
+fn must_wait(job: &RecoveryJob, of_replicas: &[Selection], error: &OperationError) -> bool {
+    let is_unattended = match job.trigger() {
+        Trigger::Automatic => true,
+        // The store may be lost with the dead nodes. If only the key is wrong, the writes are still there.
+        Trigger::Offline => error.code() == &codes::BACKUP_KEY,
+        Trigger::Operator => false,
+    };
     let mut pairs = job.partitions.iter().zip(of_replicas);
     pairs.any(|(part, it)| it.loss() != Loss::Impossible && (is_unattended || part.approved.from_archive))
 }
