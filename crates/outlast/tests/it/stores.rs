@@ -104,6 +104,16 @@ impl Store {
         [(account, ACCOUNT.to_owned()), (key, STANDARD.encode_to_string(KEY))]
     }
 
+    /// An Azure connection string with an account SAS that has these permissions.
+    pub(crate) fn sas_connection(&self, permissions: &str) -> String {
+        let (expiry, version) = ("2120-01-01T00:00:00Z", "2019-12-12");
+        let mac = Hmac::<Sha256>::new_from_slice(KEY.as_bytes()).expect("HMAC accepts any key");
+        let mac = mac.chain_update(format!("{ACCOUNT}\n{permissions}\nb\nsco\n\n{expiry}\n\n\n{version}\n"));
+        let signature = STANDARD.encode_to_string(mac.finalize().into_bytes());
+        let sas = format!("sv={version}&ss=b&srt=sco&sp={permissions}&se={expiry}&sig={signature}");
+        format!("BlobEndpoint={}/;SharedAccessSignature={sas}", self.endpoint())
+    }
+
     /// Sends a request for `target` within the bucket, checks its status, and returns the response.
     /// A request with a body is create-only.
     fn expect(&self, method: &str, target: &str, body: &str, status: u16) -> String {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use archive::{Error, ListPage, Listed, Store};
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
@@ -13,11 +14,13 @@ use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 use super::Client;
 use super::errors::{classify, is_absent};
 use super::limiter::RequestLimiter;
+use super::sas::SasDeleter;
 
 /// Concurrent requests. Log segments are small, so a restore is bound by round trips.
 const REQUESTS_MAX: usize = 256;
 /// The most that S3 deletes in one request.
 const DELETE_BATCH: usize = 1_000;
+const CONCURRENT_DELETES: usize = 32;
 
 /// The client of a cloud store.
 pub(super) trait Remote: ObjectStore + PaginatedListStore {}
@@ -29,6 +32,8 @@ pub(super) struct Adapter {
     listings: Arc<dyn PaginatedListStore>,
     prefix: Path,
     limiter: RequestLimiter,
+    /// Replaces batched deletes.
+    pub(super) sas: Option<SasDeleter>,
 }
 
 impl std::fmt::Debug for Adapter {
@@ -46,6 +51,7 @@ impl Adapter {
             store,
             prefix,
             limiter: RequestLimiter::new(REQUESTS_MAX, request_timeout),
+            sas: None,
         }
     }
 
@@ -69,7 +75,10 @@ impl Client for Adapter {
     async fn delete_all(&self) -> Result<(), Error> {
         let mut objects = self.store.list(Some(&self.prefix));
         while let Some(object) = self.request(objects.try_next()).await? {
-            self.request(self.store.delete(&object.location)).await?;
+            match &self.sas {
+                Some(sas) => self.request(sas.delete(object.location)).await?,
+                None => self.request(self.store.delete(&object.location)).await?,
+            }
         }
         Ok(())
     }
@@ -140,6 +149,14 @@ impl Store for Adapter {
     }
 
     async fn delete_many(&self, paths: &[String]) -> Result<(), Error> {
+        if let Some(sas) = &self.sas {
+            for some in paths.chunks(CONCURRENT_DELETES) {
+                let deletes: Vec<_> =
+                    some.iter().map(|path| self.request(sas.delete(self.path(path)))).collect();
+                try_join_all(deletes).await?;
+            }
+            return Ok(());
+        }
         for batch in paths.chunks(DELETE_BATCH) {
             let batch: Vec<_> = batch.iter().map(|path| Ok(self.path(path))).collect();
             let mut outcomes = self.store.delete_stream(stream::iter(batch).boxed());

@@ -12,6 +12,7 @@ use super::directory::Directory;
 use super::http::Transport;
 use super::location::Backend;
 use super::options::Options;
+use super::sas::SasDeleter;
 use super::{Client, Location, errors};
 
 const ATTEMPTS: usize = 4;
@@ -49,7 +50,11 @@ pub(super) fn build(
         Backend::Azure(name) => finish!(MicrosoftAzureBuilder::new(), with_container_name, name),
         Backend::Google(name) => finish!(GoogleCloudStorageBuilder::new(), with_bucket_name, name),
     };
-    Ok(Box::new(Adapter::new(store, location.prefix.clone(), timeout)))
+    let mut adapter = Adapter::new(store, location.prefix.clone(), timeout);
+    if let Backend::Azure(container) = &location.backend {
+        adapter.sas = SasDeleter::new(options, container, timeout);
+    }
+    Ok(Box::new(adapter))
 }
 
 /// Sends checksums by default, because a bucket with Object Lock requires them.

@@ -18,6 +18,7 @@ mod location;
 mod options;
 #[cfg(test)]
 mod options_tests;
+mod sas;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

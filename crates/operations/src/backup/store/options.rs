@@ -45,7 +45,7 @@ const REQUIRES: [(&str, &str); 9] = [
 const AWS_IDENTITIES: &str = "AWS_ACCESS_KEY_ID AWS_WEB_IDENTITY_TOKEN_FILE AWS_CONTAINER_CREDENTIALS_RELATIVE_URI \
     AWS_CONTAINER_CREDENTIALS_FULL_URI";
 const AWS_KEYS: &str = "AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN";
-const AZURE_SECRETS: &str = "AZURE_STORAGE_ACCOUNT_KEY AZURE_STORAGE_SAS_KEY AZURE_STORAGE_TOKEN \
+pub(super) const AZURE_SECRETS: &str = "AZURE_STORAGE_ACCOUNT_KEY AZURE_STORAGE_SAS_KEY AZURE_STORAGE_TOKEN \
     AZURE_STORAGE_CLIENT_SECRET AZURE_FEDERATED_TOKEN_FILE";
 const GOOGLE_SECRETS: &str =
     "GOOGLE_SERVICE_ACCOUNT GOOGLE_SERVICE_ACCOUNT_KEY GOOGLE_APPLICATION_CREDENTIALS GOOGLE_BEARER_TOKEN";
@@ -182,6 +182,10 @@ impl Options {
         let (inherited, unknown) = normalize(prefix, inherited)?;
         let mut values = overlay(inherited, own);
         values.retain(|_, value| !value.is_empty());
+        // The client would append an empty path segment.
+        if let Some(endpoint) = values.get_mut("AZURE_STORAGE_ENDPOINT") {
+            endpoint.truncate(endpoint.trim_end_matches('/').len());
+        }
         let mut options = Self { prefix, values, unknown, ..Self::default() };
         if has_any(&options.values, PROFILE) {
             options.add_profile(environment.get("HOME").map_or("", String::as_str), disk)?;

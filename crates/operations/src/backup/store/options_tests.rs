@@ -69,7 +69,7 @@ fn azure_takes_connection_strings_and_the_names_of_its_cli() {
         ),
         (
             "AZURE_STORAGE_CONNECTION_STRING='BlobEndpoint=https://b.example/;QueueEndpoint=q;SharedAccessSignature=sig=s'",
-            "ACCOUNT_NAME=unnamed ENDPOINT=https://b.example/ SAS_KEY=sig=s",
+            "ACCOUNT_NAME=unnamed ENDPOINT=https://b.example SAS_KEY=sig=s",
         ),
         (r#"{"appId": "a", "password": "p", "tenant": "t"}"#, "CLIENT_ID=a CLIENT_SECRET=p TENANT_ID=t"),
     ] {

@@ -74,7 +74,13 @@ fn an_unusable_store_is_refused_with_its_cause() {
     use_key(&key);
     run(&server, &enable);
     create(&server, "orders");
-    assert!(!server.log().contains(&key));
+    for permissions in ["rwlc", "rwdlc"] {
+        replace_file(&credentials, &azure.sas_connection(permissions));
+        run(&server, &enable);
+    }
+    replace_file(&credentials, &azure.sas_connection("rl"));
+    assert!(!refused(&server, &enable, "AuthorizationPermissionMismatch").contains("sig="));
+    assert!(!server.log().contains(&key) && !server.log().contains("sig="));
 }
 
 /// Runs `during` while a file stands in place of the store's directory, so that every request fails.
