@@ -128,6 +128,11 @@ impl BackupService {
                 }
             } else {
                 Box::pin(self.confirm_owner(&view, plan.reasons.contains(FROZEN_RESTORED))).await?;
+                // Before the first write, or no replay could find it. The coordinator retries the descriptor.
+                if view.backup.is_enabled() && plan.reasons.contains(FROZEN_RESTORED) {
+                    drop(tokio::time::timeout(HISTORY_WAIT, Box::pin(self.stores.publish_hub(name))).await);
+                    hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
+                }
             }
             for reason in &plan.reasons {
                 hub.maintain_all(&Operation::Thaw(reason.clone())).await?;

@@ -91,6 +91,9 @@ impl Ancestry {
         let mut earlier =
             self.0[..event].iter().filter(|it| it.cause() != archive::history::Cause::Abandoned);
         let before = earlier.rfind(|it| !unused.contains(&it.archive));
+        // An archive without a known parent may be the hub's own, from before its backup was enabled again.
+        let before =
+            before.filter(|it| !it.parent.is_empty() || self.is_relation_known(&it.archive, current));
         let mut spans = self.leading_to(before.map_or(parent, |it| &it.archive));
         if spans.iter().all(|it| it.archive != *parent) {
             spans.insert(0, Span::rest(parent, Bound::START));
@@ -98,6 +101,22 @@ impl Ancestry {
         spans.iter_mut().for_each(|it| it.after = reach(&kept, &it.archive));
         spans.retain(|it| !it.is_empty() || it.archive == *parent);
         Some(spans)
+    }
+
+    /// Whether requests can precede an archive's log without being in its parent, or in the first state of `current`.
+    pub(super) fn may_start_late(&self, archive: &str, current: &str) -> bool {
+        let is_root = self.leading_to(current)[0].archive == archive;
+        self.0
+            .iter()
+            .any(|it| it.archive == archive && (!it.cut.is_empty() || (it.parent.is_empty() && !is_root)))
+    }
+
+    /// Whether the records show how much of an archive `current` descends from. Derived ones have no parent.
+    pub(super) fn is_relation_known(&self, archive: &str, current: &str) -> bool {
+        let kept = self.leading_to(current);
+        let mut later = self.0.iter().skip_while(|it| it.archive != archive);
+        kept.iter().any(|it| it.archive == archive)
+            || !later.any(|it| it.is_derived && kept.iter().any(|span| span.archive == it.archive))
     }
 
     /// The archives from `first` on, without what `covered` reaches.

@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use api::Omission;
 use archive::history::{Cause, Histories, Record};
-use archive::stage::Meter;
 use archive::stage::salvage::{LOG_END, LogScan};
-use archive::{Archive, Error, Timeline, link, show_time};
+use archive::stage::{Entries, Meter};
+use archive::{Archive, Bucket, Error, Timeline, link, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{RestoreJob, RestoreStage};
+use engine::catalog::recovery::{PartitionRecovery, RecoveryJob};
 use engine::id::LogId;
-use engine::partition::command::Entry;
-use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED, maintenance};
+use engine::partition::command::{Command, Entry};
+use engine::partition::maintenance::{
+    Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED, Maintain, Operation, maintenance,
+};
 use engine::recovery::Loss;
 use engine::time::Timestamp;
 use futures_util::future::LocalBoxFuture;
@@ -86,35 +89,45 @@ impl BackupService {
         if !url.is_empty() {
             let histories = Histories::load(&self.stores.bucket(&url)?, name).await?;
             let history = histories.of_archive(&current).or_else(|| histories.of_archive(&origin?.archive));
-            let mut was_deleted = false;
-            for record in history.map_or(&[][..], |it| &it.records) {
-                // A copy of another hub has nothing to do with the deleted hub that had its name.
-                if was_deleted
-                    && !record.parent.is_empty()
-                    && records.iter().all(|it| it.archive != record.parent)
-                {
-                    records.clear();
-                }
-                was_deleted =
-                    record.cause() == Cause::Deleted || (was_deleted && record.cause() == Cause::Expired);
-                if record.cause() != Cause::Expired && records.iter().all(|it| it.archive != record.archive) {
-                    records.push(record.clone());
-                }
-            }
+            records = history.map(|it| founding_records(&it.records)).unwrap_or_default();
         }
         if records.iter().all(|it| it.archive != current) {
             records.push(Record { archive: current.clone(), ..Record::default() });
         }
+        let writer = |archive: &str| {
+            hubs.iter().find(|it| it.backup.archive == archive).or(view.filter(|_| archive == current))
+        };
+        // A hub that was replaced while the store was down may have no record.
+        for job in backups.restores.iter().rev().filter(|it| it.stage() == RestoreStage::Done) {
+            if let Some(old) = hubs.iter().find(|it| it.id.0 == job.replaces && it.backup.is_enabled())
+                && records.iter().all(|it| it.archive != old.backup.archive)
+                && let Some(at) =
+                    records.iter().position(|it| writer(&it.archive).is_some_and(|it| it.id.0 == job.id))
+            {
+                records.insert(at, Record { archive: old.backup.archive.clone(), ..Record::default() });
+            }
+        }
         for record in &mut records {
-            let writer = hubs.iter().find(|it| it.backup.archive == record.archive);
-            let writer =
-                writer.or(view.filter(|_| record.archive == current)).filter(|_| record.parent.is_empty());
-            if let Some(origin) = writer.and_then(|it| it.origin.clone()) {
-                (record.parent, record.cut) = (origin.archive, origin.cut);
+            if let Some(hub) = writer(&record.archive).filter(|_| record.parent.is_empty()) {
+                add_parent(record, hub, &recoveries);
             }
             let mut jobs = recoveries.iter().filter(|it| it.backup.archive == record.parent).peekable();
             if jobs.peek().is_some() && jobs.all(|it| it.loss() == Loss::Impossible) {
                 record.recovered.clear();
+            }
+            for part in recoveries
+                .iter()
+                .filter(|it| it.has_founded() && it.backup.archive == record.parent)
+                .flat_map(|it| &it.partitions)
+            {
+                if let Some(index) =
+                    record.recovered.get_mut(&part.partition).filter(|it| **it == part.selected.commit)
+                {
+                    match Box::pin(keep_tail(&self.stores.bucket(&url)?, &record.parent, part, index)).await {
+                        Err(error) if !error.is_damage() => return Err(error.into()),
+                        Ok(()) | Err(_) => {}
+                    }
+                }
             }
         }
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
@@ -122,6 +135,56 @@ impl BackupService {
         let (meter, ancestry) = (Arc::clone(meter), Ancestry(records));
         Ok(HubLog { service: self, meter, url, hubs, restores, ancestry, current })
     }
+}
+
+/// The first record of each archive.
+fn founding_records(all: &[Record]) -> Vec<Record> {
+    let (mut records, mut was_deleted) = (Vec::<Record>::new(), false);
+    for record in all.iter().filter(|it| it.cause() != Cause::Expired) {
+        if records.iter().all(|it| it.archive != record.archive) {
+            // A copy of another hub has nothing to do with the deleted hub that had its name.
+            if was_deleted && !record.parent.is_empty() && all.iter().all(|it| it.archive != record.parent) {
+                records.clear();
+            }
+            records.push(record.clone());
+        }
+        was_deleted = record.cause() == Cause::Deleted;
+    }
+    records
+}
+
+/// Completes a derived or unwritten record from the hub's last lossy recovery, or else from its restore.
+fn add_parent(record: &mut Record, hub: &HubView, recoveries: &[RecoveryJob]) {
+    let mut jobs = recoveries
+        .iter()
+        .filter(|it| it.hub == hub.id.0 && it.has_founded() && it.loss() != Loss::Impossible);
+    if let Some(job) = jobs.rfind(|it| it.backup.is_enabled() && it.backup.archive != record.archive) {
+        record.parent.clone_from(&job.backup.archive);
+        record.recovered = job.partitions.iter().map(|it| (it.partition, it.selected.commit)).collect();
+    } else if let Some(origin) = hub.origin.clone() {
+        (record.parent, record.cut) = (origin.archive, origin.cut);
+    }
+}
+
+/// Raises a recovered partition's commit `index` over the archived entries that its uncommitted tail has kept.
+async fn keep_tail(
+    bucket: &Bucket,
+    archive: &str,
+    part: &PartitionRecovery,
+    index: &mut u64,
+) -> Result<(), Error> {
+    let (last, meter) = (part.selected.last, Meter::default());
+    if *index < last.index {
+        let (archive, _) = bucket.open(archive).await?;
+        let mut entries = Entries::open(&archive, part.partition, (*index, last.index), &meter).await?;
+        while let Some((id, _)) = entries.next_entry().await? {
+            // Logs that share an entry share all earlier ones.
+            if id.term == last.term {
+                *index = id.index;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// `None` if the archive has no such cut.
@@ -189,6 +252,7 @@ impl HubLog<'_> {
                 archive: archive.clone(),
                 span: span.clone(),
                 until,
+                expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current),
                 scratch: self.service.scratch(),
                 meter: Arc::clone(&self.meter),
             };
@@ -246,6 +310,8 @@ struct SpanReader {
     archive: Archive,
     span: Span,
     until: Option<Timestamp>,
+    /// Only a log that starts before the first thaw is known to hold every request.
+    expects_thaw: bool,
     scratch: crate::backup::Scratch,
     meter: Arc<Meter>,
 }
@@ -265,20 +331,29 @@ impl SpanReader {
             let file = (&scratch.disk, scratch.path.as_path());
             let mut scan = LogScan::open((archive, partition), range, file, &self.meter).await?;
             let mut is_at_end = range.1 == LOG_END;
+            let mut lacks_thaw = self.expects_thaw && range.0 == 0;
             while let Some((id, entry)) = scan.next_entry().await? {
+                if let Some(Command::Maintain(Maintain {
+                    operation: Some(Operation::Thaw(reason)), ..
+                })) = &entry.command
+                {
+                    lacks_thaw &= reason != FROZEN_RESTORED;
+                }
                 if self.until.is_some_and(|until| Timestamp::from(entry.at) > until) {
                     is_at_end = false;
                     break;
                 }
                 visitor.visit(Logged { archive: &archive.id, partition, id, entry }, &mut scan).await?;
             }
+            let state =
+                scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?.unwrap_or_default();
+            if lacks_thaw && scan.gaps.is_empty() && !state.freezes.iter().any(|it| it == FROZEN_RESTORED) {
+                scan.gaps.push("its hub may have accepted requests before the archive began".to_owned());
+            }
             ends.gaps.extend(
                 scan.gaps.iter().map(|gap| format!("archive {}, partition {partition}: {gap}", archive.id)),
             );
-            if is_at_end {
-                let state = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?;
-                ends.freezes.push(state.unwrap_or_default().freezes);
-            }
+            ends.freezes.extend(is_at_end.then_some(state.freezes));
         }
         Ok(ends)
     }

@@ -72,7 +72,8 @@ impl BackupService {
             let kept = own.ancestry.leading_to(&own.current);
             if selector.at.is_some() && selector.archive.is_none() {
                 let covered = [&window[..], if options.again { &[] } else { &kept }].concat();
-                window.extend(log.ancestry.beyond(&window[0].archive, &covered));
+                let later = log.ancestry.beyond(&window[0].archive, &covered).into_iter();
+                window.extend(later.filter(|it| log.ancestry.is_relation_known(&it.archive, &log.current)));
             }
             let (scan, coverage) = Box::pin(self.collect(&request, &log, &mut window, &kept)).await?;
             let Scan { mut found, mut spool, mut receipt, .. } = scan;
@@ -88,7 +89,7 @@ impl BackupService {
             }
             if let Some(id) = options.failover {
                 Box::pin(self.add_unlogged(&request, id, &mut receipt)).await?;
-            } else if request.is_default_window() {
+            } else if selector.archive.is_none() {
                 receipt.left_out = Box::pin(left_out(&request, &log, &window)).await?;
             }
             if !options.dry_run {
@@ -129,6 +130,11 @@ impl BackupService {
             if log.ancestry.0.iter().all(|it| it.archive != *archive && it.parent != *archive) {
                 return Err(OperationError::RestoreRefused(format!(
                     "task hub {hub:?} has no archive {archive:?}; see `outlast backup list {hub}`"
+                )));
+            }
+            if !log.ancestry.is_relation_known(archive, &log.current) {
+                return Err(OperationError::RestoreRefused(format!(
+                    "an earlier release did not record how much of archive {archive} the hub contains; add --since"
                 )));
             }
             vec![Span::rest(archive, reach(&kept, archive))]
@@ -241,7 +247,11 @@ async fn left_out(
         let (tally, coverage) = log.read(std::slice::from_ref(&span), None, Tally::default()).await?;
         let requests = coverage.unknown.is_empty().then_some(tally.requests);
         let (hub, archive) = (&request.selector.hub, api::shell_word(&span.archive));
-        let remedy = format!("outlast backup replay {hub} --archive {archive}");
+        let remedy = if log.ancestry.is_relation_known(&span.archive, &log.current) {
+            format!("outlast backup replay {hub} --archive {archive}")
+        } else {
+            format!("outlast backup list {hub}")
+        };
         branches.extend((requests != Some(0)).then_some(DiscardedBranch {
             archive: span.archive,
             requests,

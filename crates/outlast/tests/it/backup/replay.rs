@@ -23,7 +23,6 @@ fn a_replay_follows_two_restores_and_accounts_for_everything_else() {
     let late = create(&server, "orders");
     start(&server, "orders", "discarded");
     replace(&server, &late);
-    create(&server, "orders");
     start(&server, "orders", "between");
     run(&server, "--hub orders dictionary put stock bolts 39");
     replace(&server, &first);
