@@ -134,6 +134,15 @@ impl Failed {
         self
     }
 
+    /// Puts the hub that a request's path names in place of `HUB`, so that the next step runs as printed.
+    pub(crate) fn with_hub_of(mut self, path: &str) -> Self {
+        let hub = path.split('/').skip_while(|it| *it != "hubs").nth(1);
+        if let Some(hub) = hub.filter(|it| api::shell_word(it) == *it) {
+            self.next = self.next.replace(" HUB ", &format!(" {hub} ")).replace(" HUB`", &format!(" {hub}`"));
+        }
+        self
+    }
+
     /// What went wrong, in one line.
     pub fn happened(&self) -> &str {
         &self.happened

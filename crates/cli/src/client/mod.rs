@@ -161,6 +161,7 @@ impl Client {
         if changes {
             interrupt::sent();
         }
+        let path = request.uri().path().to_owned();
         let exchange = async {
             let response =
                 self.http.request(request).await.map_err(|error| self.unreachable(&error, changes))?;
@@ -170,7 +171,7 @@ impl Client {
         let (status, body) =
             tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| Err(self.lost(changes)))?;
         if !status.is_success() {
-            return Err(self.problem(status, &body, changes));
+            return Err(self.problem(status, &body, changes).with_hub_of(&path));
         }
         if changes {
             interrupt::done();

@@ -269,8 +269,10 @@ impl Planner<'_> {
             warn(
                 is_stranded,
                 &format!(
-                    "task hub {:?} stays owned by the lost site {:?} until you move it with `outlast lease handover`",
-                    hub.name, lease.owner
+                    "task hub {0:?} stays owned by the lost site {1:?} until you run `outlast lease handover {0} --to {2} --force`",
+                    hub.name,
+                    lease.owner,
+                    api::shell_word(&self.founder.site)
                 ),
             );
         }

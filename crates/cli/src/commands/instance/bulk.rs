@@ -52,6 +52,14 @@ impl Selection {
             return output::show(&Document::new(preview), FIELDS, global);
         }
         self.consent.check(&plan)?;
+        if request.action == BulkAction::Purge {
+            // A preview without a time limit returns the server's time, and no instance id starts with `@`.
+            let none = InstanceQuery { prefix: Some("@".to_owned()), ..InstanceQuery::default() };
+            let (hub, now) = (&global.hub, self::preview(none, &request, global).await?.created_before);
+            global.hint(&format!(
+                "with a backup, this undoes it and all later purges: outlast instance restore --hub {hub} --purged-since {now}"
+            ));
+        }
         let total = apply(query, &request, preview, global).await?;
         if total.only_replayed > 0 {
             output::note(&format!(

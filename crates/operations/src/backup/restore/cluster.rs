@@ -66,7 +66,7 @@ impl BackupService {
             existing.iter().find(|hub| hub.name != HUB_DEFAULT && !is_restored(hub.origin.as_ref()))
         {
             return Err(OperationError::RestoreRefused(format!(
-                "this cluster is not empty: it has task hub {:?}; start a new cluster, or use `outlast hub restore --from`",
+                "this cluster is not empty: it has task hub {:?}; start a new cluster, or restore each hub on its own with `hub restore` and --from",
                 hub.name
             )));
         }

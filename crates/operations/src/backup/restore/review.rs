@@ -25,9 +25,12 @@ const WARNINGS: [&str; 5] = [
     "After the thaw, work done since the restore point runs again, and overdue timers fire.",
     "An orchestration that is started again gets new idempotency keys in the Rust SDK.",
     "Lifecycle events that are delivered again get new ids.",
-    "Queued writes still name the old hub; resend or drop them with `outlast node queued`.",
+    "Queued writes still name the old hub; list them with `outlast node queued list`, then resend or drop each.",
     "Instance retention and subscriptions are node settings and are not restored.",
 ];
+
+const NOT_IN_BACKUP: &str = "Not brought back: an unknown number of writes after each restore point, queued writes, \
+    deleted task hubs, links, the audit log, pending approvals, earlier versions of services, and node settings.";
 
 const LATEST_NOTE: &str =
     "The latest restore point is complete up to the time shown, and may also hold later writes.";
@@ -156,7 +159,7 @@ impl BackupService {
                 "Credentials are not imported; create new ones, or pass --with-credentials."
             };
             shown.warnings.extend(plan.warnings.iter().cloned());
-            shown.warnings.push(credentials.to_owned());
+            shown.warnings.extend([credentials, NOT_IN_BACKUP].map(str::to_owned));
             shown.warnings.extend(request.at.is_none().then(|| LATEST_NOTE.to_owned()));
             shown.cluster = Some(PlannedClusterRestore {
                 id: snapshot.cluster.clone(),
