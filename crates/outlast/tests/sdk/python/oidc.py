@@ -152,6 +152,12 @@ def check_renewal(provider: Provider) -> None:
     assert runs == ["long", "short"], runs
 
 
+def issue_tokens(provider: Provider) -> None:
+    """Serves the Rust worker of the calling test: each line on stdin is a token's lifetime."""
+    for seconds in sys.stdin:
+        print("token", provider.token(seconds=int(seconds)), flush=True)
+
+
 def check_explorer() -> None:
     browser = Browser()
     browser.open("instances?hub=orders")
@@ -211,6 +217,7 @@ def main() -> None:
         local = json.loads(node.cli("credential create fallback --role viewer -o json").stdout)["token"]
         check_tls_1_2()
         check_tokens(provider)
+        issue_tokens(provider)
         check_traced_worker(provider.token(), collector)
         check_renewal(provider)
         check_explorer()
