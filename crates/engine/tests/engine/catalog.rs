@@ -435,6 +435,7 @@ pub(crate) const TRANSCRIPTS: &[&str] = &[
     "rejoin.txt",
     "lease-workers.txt",
     "hub-policies.txt",
+    "holding.txt",
     "backups.txt",
     "links.txt",
     "recoveries.txt",
