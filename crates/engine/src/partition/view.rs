@@ -260,12 +260,14 @@ pub struct TurnBudget {
     pub history: usize,
     /// New events beyond the first. A continue-as-new carries them in its response, whose size is limited.
     pub events: usize,
+    /// The worker's SDK never reads the inputs of past tasks. Other workers get them as long as they fit.
+    pub omits_inputs: bool,
 }
 
 impl TurnBudget {
-    /// For a worker that cannot stream history. It gets a long history without the inputs of past tasks.
+    /// For a worker that cannot stream history.
     pub fn inline(item: usize) -> Self {
-        Self { item, history: item, events: item }
+        Self { item, history: item, events: item, omits_inputs: false }
     }
 }
 
@@ -288,7 +290,7 @@ pub fn turn_within(
         return Ok(None);
     }
     let row = &instance.row;
-    let inputs = if budget.history < budget.item { TaskInputs::Included } else { TaskInputs::Omitted };
+    let inputs = if budget.omits_inputs { TaskInputs::Omitted } else { TaskInputs::Included };
     let (past, past_bytes) = past(&tx, row, budget.history, inputs)?;
     let follows = row.started_at.map(Timestamp::from);
     let started_at = follows.map_or(now, |last| now.max(last.plus(std::time::Duration::from_micros(1))));
@@ -296,6 +298,9 @@ pub fn turn_within(
     let remaining = budget.item.saturating_sub(inline + ENVELOPE_BYTES).min(budget.events);
     let (delivered, new_events) = new_events(&tx, &instance, started_at, remaining)?;
     let bytes = past_bytes + new_events.iter().map(Bytes::len).sum::<usize>();
+    if !budget.omits_inputs && budget.history >= budget.item && bytes + ENVELOPE_BYTES > budget.item {
+        return turn_within(rows, &instance.id, epoch, now, TurnBudget { omits_inputs: true, ..budget });
+    }
     Ok(Some(Turn {
         instance: instance.id,
         execution: row.execution.clone(),

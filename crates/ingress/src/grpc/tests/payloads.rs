@@ -139,3 +139,22 @@ async fn values_exceeding_the_work_item_limit_block_the_instance_with_a_reason()
     assert!(reason.contains("a work item of 7 MiB") && reason.contains("work.item_bytes_max"), "{reason}");
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unknown_worker_gets_past_inputs_until_they_do_not_fit() {
+    let bench = Bench::new().await;
+    let mut worker = bench.worker(everything()).await;
+    bench.client.clone().start_instance(start("a", None)).await.expect("it starts");
+    let (_, mut token) = worker.turn().await;
+    for expected in [2 << 20, 1] {
+        let input = large("i", 2 << 20);
+        let task = proto::ScheduleTaskAction { name: "ask".into(), input, ..Default::default() };
+        worker.answer(&token, vec![Asked::ScheduleTask(task)]).await.expect("accepted");
+        let (_, activity) = worker.activity().await;
+        worker.answer_activity(&activity, "1").await.expect("accepted");
+        let (turn, next) = worker.turn().await;
+        assert_eq!(texts(&turn.past_events).concat().len(), expected);
+        token = next;
+    }
+    bench.stop().await;
+}

@@ -52,7 +52,8 @@ impl Grant {
         let streams = self.route.as_ref().is_some_and(|route| route.size.streams_history);
         let item = self.bytes_max();
         let history = if streams { work_item::STREAMED_PAST_BYTES_MIN } else { item };
-        TurnBudget { item, history, events: self.dispatch.0.options.item_bytes_max }
+        let omits_inputs = !streams && self.route.as_ref().is_some_and(|route| route.ignores_past_inputs);
+        TurnBudget { item, history, omits_inputs, events: self.dispatch.0.options.item_bytes_max }
     }
 
     /// Asks its partition to build the work.

@@ -14,6 +14,9 @@ use super::backlog::{Backlog, Reading};
 use crate::dispatch::size::SizeLimit;
 use crate::dispatch::work_item::Past;
 
+/// Parts of the user agents of the published SDKs that cannot stream history.
+const PUBLISHED_SDKS: [&str; 6] = ["durabletask", "dapr", "grpc-python", "grpc-node", "grpc-java", "grpc-go"];
+
 /// The capacity that an empty queue keeps.
 const ITEMS_RETAINED: usize = 512;
 
@@ -23,6 +26,8 @@ pub(in crate::dispatch) struct Route {
     /// The node that the worker is connected to, if it is another.
     pub(in crate::dispatch) node: Option<NodeId>,
     pub(in crate::dispatch) label: String,
+    /// Its SDK does not read the inputs of past tasks in replay.
+    pub(in crate::dispatch) ignores_past_inputs: bool,
     queue: Mutex<Queue>,
 }
 
@@ -43,7 +48,8 @@ impl std::fmt::Debug for Route {
 impl Route {
     pub(in crate::dispatch) fn new(past: Past, size: SizeLimit, node: Option<NodeId>, label: String) -> Self {
         let queue = Queue { items: VecDeque::new(), backlog: Backlog::new(), reader: None, is_closed: false };
-        Self { past, size, node, label, queue: Mutex::new(queue) }
+        let ignores_past_inputs = PUBLISHED_SDKS.iter().any(|agent| label.contains(agent));
+        Self { past, size, node, label, ignores_past_inputs, queue: Mutex::new(queue) }
     }
 
     /// Whether another item may be built now.
