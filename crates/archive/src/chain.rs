@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use engine::catalog::backup::CutPoint;
 use engine::partition::maintenance::ArchiveProgress;
 use engine::time::Timestamp;
 use futures_util::future::try_join;
@@ -112,7 +113,13 @@ impl PartitionLog {
                 Some(tally) => wanted
                     .push(*between.iter().find(|it| it.0 == tally.origin).unwrap_or(&between[count / 2])),
                 None if count <= UNTALLIED_MAX.0 && bytes <= UNTALLIED_MAX.1 => wanted.extend(between),
-                None => self.has_skipped = true,
+                None => match self.damaged.range(earlier.first..later.first).next() {
+                    // The neighbours of a known hole show its extent.
+                    Some((lost, _)) => {
+                        wanted.push(between[between.partition_point(|it| it.0 < *lost).saturating_sub(1)])
+                    }
+                    None => self.has_skipped = true,
+                },
             }
         }
         holes.extend(read.last().map(|(_, extent)| extent.last + 1).filter(|next| *next <= to));
@@ -248,8 +255,15 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// Checks every snapshot from `base` on and the log after them. With a meter, it reads every object.
-    pub(crate) async fn audit(&mut self, base: u64, meter: Option<&Meter>) -> Result<(), Error> {
+    /// Checks every snapshot from `base` on and the log after them. Returns the damage.
+    ///
+    /// With a meter, it reads every object but the segments that `staged` has used.
+    pub(crate) async fn audit(
+        mut self,
+        base: u64,
+        meter: Option<&Meter>,
+        staged: CutPoint,
+    ) -> Result<Vec<Error>, Error> {
         let mut before = END;
         while before >= base
             && let Some(end) = self.at_or_before(before).await?
@@ -258,7 +272,8 @@ impl PartitionLog {
             let snapshots = self.snapshots_in(end.run.max(base), end.index);
             let Some(&oldest) = snapshots.first() else { continue };
             if let Some(meter) = meter {
-                let listed = self.listing.range(oldest, end.index).await?;
+                let mut listed = self.listing.range(oldest, end.index).await?;
+                listed.retain(|(first, _)| *first <= staged.snapshot || *first > staged.index);
                 meter.expect(listed.iter().map(|it| it.1).sum());
                 self.read_segments(&listed, meter).await?;
             }
@@ -267,7 +282,7 @@ impl PartitionLog {
                 self.check_snapshot(snapshot, meter).await?;
             }
         }
-        Ok(())
+        self.damage(base).await
     }
 
     /// The damage that earlier calls and the markers reveal, from the snapshot `base` on.

@@ -18,6 +18,8 @@ use crate::stage::Meter;
 use crate::{Archive, Error, mutants, show_time};
 
 const CONCURRENT_PARTITIONS: usize = 16;
+/// Each holds the listing of a whole log in memory.
+const CONCURRENT_AUDITS: usize = 4;
 
 /// Runs one future for each partition, several at a time.
 pub(crate) fn for_partitions<'a, T: Send + 'a>(
@@ -176,13 +178,21 @@ impl Timeline {
             .concat())
     }
 
-    /// Lists every object that a restore point needs, and returns the damage. With a meter it also reads them all.
-    pub async fn audit(mut self, meter: Option<&Meter>) -> Result<Vec<Error>, Error> {
-        let (bases, mut damage) = (self.bases().await?, Vec::new());
-        // One log at a time is held in memory.
-        for (mut log, base) in self.logs.into_iter().zip(bases) {
-            log.audit(base, meter).await?;
-            damage.extend(log.damage(base).await?);
+    /// Lists every object that a restore point needs, and returns the damage.
+    ///
+    /// With a meter it also reads them all, except for the segments of a cut that the caller has just `staged`.
+    pub async fn audit(mut self, meter: Option<&Meter>, staged: &[CutPoint]) -> Result<Vec<Error>, Error> {
+        let (bases, mut audits, mut damage) = (self.bases().await?, Vec::new(), Vec::new());
+        for (partition, log) in self.logs.into_iter().enumerate() {
+            audits.push(log.audit(
+                bases[partition],
+                meter,
+                staged.get(partition).copied().unwrap_or_default(),
+            ));
+        }
+        while !audits.is_empty() {
+            let some = for_partitions(audits.drain(..CONCURRENT_AUDITS.min(audits.len())));
+            damage.extend(some.await?.concat());
         }
         Ok(damage)
     }

@@ -40,7 +40,7 @@ fn check(leader: &Leader, snapshot: u64) -> Result<Chain, Error> {
 }
 
 fn audit(leader: &Leader, meter: Option<&Meter>) -> Vec<String> {
-    let found = wait(wait(Timeline::load(&leader.archive)).unwrap().audit(meter)).unwrap();
+    let found = wait(wait(Timeline::load(&leader.archive)).unwrap().audit(meter, &[])).unwrap();
     wait(damage::mark(&leader.archive, &found)).unwrap();
     found.iter().map(|it| it.object().unwrap().to_owned()).collect()
 }

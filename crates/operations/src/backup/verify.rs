@@ -6,11 +6,13 @@ use archive::damage::{self, Markers};
 use archive::stage::{Meter, stage_hub};
 use archive::{Archive, Error, Timeline};
 use engine::catalog::HubView;
+use engine::catalog::backup::CutPoint;
 use engine::partition::maintenance::{Barrier, Operation};
 use engine::partition::view;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use procedures::OperationError;
+use runtime::observe::codes;
 
 use super::{BackupService, RestorePoint, Selector};
 
@@ -26,7 +28,7 @@ pub struct Verified {
 impl BackupService {
     /// Stages a cut and checks checksums, state digests and message cursors.
     ///
-    /// Unless a time is given, it first reads everything that the other restore points need. Damage fails it once:
+    /// Unless a time is given, it also reads everything that the other restore points need. Damage fails it once:
     /// the points that need the object are no longer listed afterwards. For a running hub it records the outcome.
     pub fn verify<'a>(
         &'a self,
@@ -61,19 +63,27 @@ impl BackupService {
         own: Option<&HubView>,
         meter: Arc<Meter>,
     ) -> Result<Verified, OperationError> {
+        let staged = match self.stage_and_check(selector, Arc::clone(&meter)).await {
+            Err(error) if ![&codes::BACKUP_DAMAGED, &codes::NO_RESTORE_POINT].contains(&error.code()) => {
+                return Err(error);
+            }
+            staged => staged,
+        };
         let mut audited = Ok(());
         for (archive, descriptor) in self.archives(selector).await?.1 {
             let (source, meter) = (archive.clone(), Arc::clone(&meter));
+            let point = staged.as_ref().ok().map(|it| &it.point).filter(|it| it.archive.id == archive.id);
+            let cut = point.map(|it| it.cut.points.clone()).unwrap_or_default();
             let may_write = Box::pin(self.stores.may_pin(&archive)).await;
-            let work = async move || Ok(read_archive(&source, &descriptor.cluster, &meter, may_write).await?);
+            let work =
+                async move || Ok(read_archive(&source, &descriptor.cluster, &cut, &meter, may_write).await?);
             audited = audited.and(self.stores.staging(&archive, work).await);
         }
         if let Some(view) = own {
             // Replaces a damaged snapshot of the current catalog. If none is left, the check below fails.
             drop(Box::pin(self.stores.publish_catalog(Some(&view.backup.url))).await);
         }
-        audited?;
-        let verified = self.stage_and_check(selector, meter).await?;
+        let verified = audited.and(staged)?;
         verified.point.archive.bucket.catalog_at(&verified.point.descriptor.cluster, None).await?;
         Ok(verified)
     }
@@ -122,9 +132,15 @@ impl BackupService {
 }
 
 /// Reads an archive and its cluster's catalog snapshots. Fails if it finds damage that was not marked yet.
-async fn read_archive(archive: &Archive, cluster: &str, meter: &Meter, may_write: bool) -> Result<(), Error> {
+async fn read_archive(
+    archive: &Archive,
+    cluster: &str,
+    staged: &[CutPoint],
+    meter: &Meter,
+    may_write: bool,
+) -> Result<(), Error> {
     let markers = Markers::load(archive).await?;
-    let mut found = Timeline::load(archive).await?.audit(Some(meter)).await?;
+    let mut found = Timeline::load(archive).await?.audit(Some(meter), staged).await?;
     found.extend(archive.bucket.audit_catalogs(cluster).await?);
     if !may_write {
         return found.into_iter().find(|error| !markers.has(error)).map_or(Ok(()), Err);
@@ -137,7 +153,7 @@ async fn read_archive(archive: &Archive, cluster: &str, meter: &Meter, may_write
 
 /// Like [`read_archive`], but it only lists the objects.
 pub(super) async fn list_archive(archive: &Archive) -> Result<(), Error> {
-    let found = Timeline::load(archive).await?.audit(None).await?;
+    let found = Timeline::load(archive).await?.audit(None, &[]).await?;
     mark_new(archive, &Markers::load(archive).await?, found).await
 }
 
