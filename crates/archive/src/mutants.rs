@@ -1,4 +1,4 @@
-//! Seeded bugs that the simulator must detect. Without the `mutants` feature they compile away.
+//! Seeded bugs that the simulator or the model-based test must detect. Without debug assertions they compile away.
 
 /// The bugs of backup, restore and recovery.
 pub const ALL: &[&str] = &[
@@ -25,6 +25,22 @@ pub const LINKS: &[&str] = &[
     "owner-retired-without-its-tail",
 ];
 
+/// The bugs in code that only real nodes run, for the model-based test.
+pub const NODES: &[&str] = &["only-claims-fence", "takeover-ignores-uploads", "replay-reads-one-archive"];
+
+/// The bug that is switched on for the whole process.
+#[cfg(debug_assertions)]
+static INJECTED: std::sync::LazyLock<Option<String>> = std::sync::LazyLock::new(|| {
+    let name = std::env::var("INJECT_SEEDED_BUG").ok();
+    assert!(name.as_deref().is_none_or(is_listed), "seeded bug {name:?} is listed");
+    name
+});
+
+#[cfg(debug_assertions)]
+fn is_listed(name: &str) -> bool {
+    [ALL, LINKS, NODES].iter().any(|list| list.contains(&name))
+}
+
 #[cfg(debug_assertions)]
 thread_local! {
     static ACTIVE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
@@ -33,18 +49,15 @@ thread_local! {
 /// Switches one bug on for this thread, or all off.
 #[cfg(debug_assertions)]
 pub fn set(name: Option<&'static str>) {
-    assert!(
-        name.is_none_or(|name| ALL.contains(&name) || LINKS.contains(&name)),
-        "seeded bug {name:?} is listed"
-    );
+    assert!(name.is_none_or(is_listed), "seeded bug {name:?} is listed");
     ACTIVE.set(name);
 }
 
-/// Whether the bug is switched on for this thread.
+/// Whether the bug is switched on for this thread or process.
 #[cfg(debug_assertions)]
 pub fn active(name: &str) -> bool {
-    debug_assert!(ALL.contains(&name) || LINKS.contains(&name), "seeded bug {name} is listed");
-    ACTIVE.get() == Some(name)
+    debug_assert!(is_listed(name), "seeded bug {name} is listed");
+    ACTIVE.get() == Some(name) || INJECTED.as_deref() == Some(name)
 }
 
 /// Whether the bug is switched on: never in a release build.

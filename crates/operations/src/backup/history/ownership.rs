@@ -103,7 +103,7 @@ impl ObjectStores {
         };
         let is_takeover = record.as_ref().is_some_and(|it| it.cause().is_takeover());
         if let Some(history) = &history {
-            if is_superseded {
+            if is_superseded && !archive::mutants::active("only-claims-fence") {
                 self.fence(hub, history, &catalog).await?;
             }
             // Partition leaders read the claim, also without a catalog quorum and in release 0.1.0.

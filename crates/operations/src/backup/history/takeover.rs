@@ -124,7 +124,8 @@ impl BackupService {
         }
         let (seen, cluster) = (owner_activity(&histories, history).await?, &head.cluster);
         let last = Timestamp::from(seen.at).max(head.time());
-        let has_uploaded = planned.map_or(last > view.created, |it| it.seen != seen);
+        let has_uploaded = planned.map_or(last > view.created, |it| it.seen != seen)
+            && !archive::mutants::active("takeover-ignores-uploads");
         let silence = self.node.config().backup.interval * SILENT_INTERVALS;
         let (left, mut ends_in) = (silence.saturating_sub(self.now().since(last.min(view.created))), None);
         let why = if let Some(claim) = history.claim.as_ref().filter(|it| it.by != me) {

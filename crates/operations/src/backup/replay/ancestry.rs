@@ -88,6 +88,9 @@ impl Ancestry {
         let mut founders = kept.iter().rev().filter_map(|it| self.position(&it.archive));
         let event = founders.find(|at| !self.0[*at].cut.is_empty() || !self.0[*at].recovered.is_empty())?;
         let parent = &self.0[event].parent;
+        if archive::mutants::active("replay-reads-one-archive") {
+            return Some(vec![Span::rest(parent, reach(&kept, parent))]);
+        }
         let mut earlier =
             self.0[..event].iter().filter(|it| it.cause() != archive::history::Cause::Abandoned);
         let before = earlier.rfind(|it| !unused.contains(&it.archive));
