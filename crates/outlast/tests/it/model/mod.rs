@@ -33,9 +33,8 @@ fn parse_seeds(text: &str) -> Vec<u64> {
 }
 
 /// Returns why the seed failed.
-fn run_seed(seed: u64) -> Option<String> {
+fn run_seed(seed: u64, plan: Plan) -> Option<String> {
     let run = move || {
-        let plan = Plan::generate(seed);
         let mut world = World::start(seed, plan.topology);
         for step in plan.steps {
             world.run(step);
@@ -60,8 +59,13 @@ fn seeded_operations_agree_with_the_model() {
         for _ in 0..jobs {
             scope.spawn(|| {
                 while let Some(seed) = next() {
-                    let failure = run_seed(seed);
-                    eprintln!("seed {seed} {}", if failure.is_some() { "FAILED" } else { "passed" });
+                    let plan = Plan::generate(seed);
+                    let operations = Vec::from_iter(plan.steps.iter().map(|it| it.operation));
+                    let failure = run_seed(seed, plan);
+                    eprintln!(
+                        "seed {seed} {}: {operations:?}",
+                        if failure.is_some() { "FAILED" } else { "passed" }
+                    );
                     failures.lock().unwrap().extend(failure.map(|why| format!("seed {seed}: {why:.500}")));
                 }
             });

@@ -91,7 +91,7 @@ impl Plan {
     }
 
     /// Every operation, with its weight as the next step: 0 if it is not possible.
-    pub(super) fn weights(&self) -> Vec<(Operation, u32)> {
+    fn weights(&self) -> Vec<(Operation, u32)> {
         use Operation::*;
         let is_standalone = self.topology == Topology::Standalone;
         let has_three = !is_standalone && !self.ran_since(&[RestoreCluster, TakeOver, RecoverCluster], &[]);
