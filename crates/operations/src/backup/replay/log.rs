@@ -111,15 +111,14 @@ impl BackupService {
             if let Some(hub) = writer(&record.archive).filter(|_| record.parent.is_empty()) {
                 add_parent(record, hub, &recoveries);
             }
-            let mut jobs = recoveries.iter().filter(|it| it.backup.archive == record.parent).peekable();
-            if jobs.peek().is_some() && jobs.all(|it| it.loss() == Loss::Impossible) {
+            let jobs = Vec::from_iter(
+                recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == record.parent),
+            );
+            if !jobs.is_empty() && jobs.iter().all(|it| it.loss() == Loss::Impossible) {
                 record.recovered.clear();
             }
-            for part in recoveries
-                .iter()
-                .filter(|it| it.has_founded() && it.backup.archive == record.parent)
-                .flat_map(|it| &it.partitions)
-            {
+            let parts: Vec<&PartitionRecovery> = jobs.into_iter().flat_map(|it| &it.partitions).collect();
+            for part in parts {
                 if let Some(index) =
                     record.recovered.get_mut(&part.partition).filter(|it| **it == part.selected.commit)
                 {
