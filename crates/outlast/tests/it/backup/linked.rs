@@ -125,7 +125,7 @@ fn an_owner_serves_only_while_it_can_confirm_its_ownership() {
     let store = SharedStore::new();
     let mut east = Server::start(&store.0.join("east"));
     let west = Server::start(&store.0.join("west"));
-    refused(&west, &format!("link create orders --from {}", store.url()), "backup enable");
+    refused(&west, &format!("link create orders --from {}", store.url()), "holds no backup");
     refused(&west, "link switchover orders", "OL-6032");
     store.link(&east, &west);
     for command in ["link switchover orders", "link failover orders --yes", "hub delete orders --yes"] {
