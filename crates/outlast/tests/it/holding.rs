@@ -26,7 +26,8 @@ fn holding_server(scratch: &Scratch) -> Server {
 fn a_bad_release_is_reported_across_a_restart_and_undone_by_rolling_back() {
     let scratch = Scratch::new();
     let mut server = holding_server(&scratch);
-    let release = |server: &Server, name| Program::start(python("holding.py").args([&server.grpc(), name]));
+    let release =
+        |server: &Server, name: &str| Program::start(python("holding.py").args([&server.grpc(), name]));
     release(&server, "first").succeeded();
     let mut bad = release(&server, "bad");
     server.ask_until(&words("hub show default"), |hub| hub["held"] == 4);
