@@ -134,9 +134,13 @@ impl Failed {
         self
     }
 
-    /// Puts the hub that a request's path names in place of `HUB`, so that the next step runs as printed.
-    pub(crate) fn with_hub_of(mut self, path: &str) -> Self {
-        let hub = path.split('/').skip_while(|it| *it != "hubs").nth(1);
+    /// [`Self::with_hub`] for the hub that a request's path names, if any.
+    pub(crate) fn with_hub_of(self, path: &str) -> Self {
+        self.with_hub(path.split('/').skip_while(|it| *it != "hubs").nth(1))
+    }
+
+    /// Puts a hub's name in place of `HUB`, so that the next step runs as printed.
+    pub(crate) fn with_hub(mut self, hub: Option<&str>) -> Self {
         if let Some(hub) = hub.filter(|it| api::shell_word(it) == *it) {
             self.next = self.next.replace(" HUB ", &format!(" {hub} ")).replace(" HUB`", &format!(" {hub}`"));
         }

@@ -85,7 +85,10 @@ pub(crate) async fn run_task(
     label: &str,
     global: &Global,
 ) -> Result<Document<api::BackupTaskResult>, Failed> {
-    follow_task(client, &client.send(start).await?.id, label, global).await
+    let path = start.path.clone();
+    follow_task(client, &client.send(start).await?.id, label, global)
+        .await
+        .map_err(|it| it.with_hub_of(&path))
 }
 
 /// Polls without a pause, because the server holds each request while the task runs.

@@ -60,9 +60,9 @@ impl Decide {
         let record = api::decide_recovery(job.id, &api::DecideRequest { decision, accept_single_copy });
         match (decision, job.stage) {
             (DataLossDecision::Restore, _) if is_open => {
-                let hubs = vec![api::RestoreTarget { hub: name, new_name: None, replace: true }];
+                let hubs = vec![api::RestoreTarget { hub: name.clone(), new_name: None, replace: true }];
                 let planning = api::plan_restore(&api::RestoreRequest { hubs, source, ..Default::default() });
-                review.run(planning, Some(record), global).await
+                review.run(planning, Some(record), global).await.map_err(|it| it.with_hub(Some(&name)))
             }
             (DataLossDecision::Keep, _) if is_open && review.dry_run => {
                 receipts::show(job.id, global).await.inspect(|_| hint_dry_run(true, global))

@@ -50,6 +50,7 @@ impl RestoreHubs {
             return Err(Failed::usage("--as needs exactly one name for each task hub")
                 .next("name them in the same order: outlast hub restore a b --as old-a,old-b"));
         }
+        let only = names.first().filter(|_| names.len() == 1).cloned();
         let mut new_names = new_names.into_iter();
         let hubs = names
             .into_iter()
@@ -67,6 +68,7 @@ impl RestoreHubs {
                 global,
             )
             .await
+            .map_err(|it| it.with_hub(only.as_deref()))
     }
 }
 
