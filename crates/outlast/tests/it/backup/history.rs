@@ -96,13 +96,13 @@ fn a_rehearsal_runs_without_touching_the_store_or_sending_webhooks() {
     run(&copy, &format!("hub restore orders --at {first} --replace --yes"));
     assert!(run(&copy, "hub thaw orders --yes")["supersedes"].is_null());
     start(&copy, "orders", "rehearsed");
-    run(&copy, "--hub orders instance terminate rehearsed");
+    run(&copy, "--hub orders instance terminate rehearsed --yes");
     refused(&copy, &format!("backup enable orders --to {url}"), "OL-6002");
     run(&copy, "hub create other --partitions 1");
     // A subscription receives only the events that follow its configuration.
     let start_another = || {
         let id = run(&copy, "--hub other instance start unhandled")["id"].as_str().unwrap().to_owned();
-        run(&copy, &format!("--hub other instance terminate {id}"));
+        run(&copy, &format!("--hub other instance terminate {id} --yes"));
         run(&copy, "--hub other events list")
     };
     until_it_is(start_another, |it| it["events"][0].is_object());
