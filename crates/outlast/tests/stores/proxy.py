@@ -1,7 +1,7 @@
 """A proxy that demands a password, terminates TLS with a private CA, and forwards to moto.
 
-It creates the bucket `locked`, with versioning and Object Lock, and adds two rules that moto does not enforce: a put
-needs a checksum, and the access key `append-only` cannot delete.
+It creates the bucket `locked`, with versioning and Object Lock, and adds two rules that moto does not enforce: the
+checksum headers must match, and the access key `append-only` cannot delete.
 
 Usage: proxy.py MOTO_ADDRESS PORT. Writes ca.pem to the working directory.
 """
@@ -64,8 +64,8 @@ class Proxy(BaseHTTPRequestHandler):
             self.setup()
         elif self.path.startswith("/") != is_tunnelled:
             self.reply(400, b"only a forwarded request has an absolute URL")
-        elif self.command == "PUT" and "x-amz-checksum-sha256" not in self.headers:
-            self.reply(400, b"<Error><Code>InvalidRequest</Code><Message>A checksum is required</Message></Error>")
+        elif ("x-amz-sdk-checksum" in self.headers["Authorization"]) != ("x-amz-checksum-sha256" in self.headers):
+            self.reply(400, b"a checksum and its signed algorithm belong together")
         elif self.command in ("POST", "DELETE") and "append-only" in self.headers["Authorization"]:
             self.reply(200, b"<DeleteResult><Error><Key>k</Key><Code>AccessDenied</Code><Message/></Error></DeleteResult>")
         else:

@@ -29,6 +29,8 @@ impl<T: ObjectStore + PaginatedListStore> Remote for T {}
 
 pub(super) struct Adapter {
     store: Arc<dyn ObjectStore>,
+    /// The client for puts.
+    pub(super) uploads: Arc<dyn ObjectStore>,
     listings: Arc<dyn PaginatedListStore>,
     prefix: Path,
     limiter: RequestLimiter,
@@ -47,6 +49,7 @@ impl Adapter {
     pub(super) fn new(store: Box<dyn Remote>, prefix: Path, request_timeout: Duration) -> Self {
         let store: Arc<dyn Remote> = store.into();
         Self {
+            uploads: store.clone(),
             listings: store.clone(),
             store,
             prefix,
@@ -108,12 +111,12 @@ impl Store for Adapter {
     }
 
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
-        self.request(self.store.put(&self.path(path), bytes.into())).await.map(drop)
+        self.request(self.uploads.put(&self.path(path), bytes.into())).await.map(drop)
     }
 
     async fn create(&self, path: &str, bytes: Bytes) -> Result<bool, Error> {
         let create = async {
-            match self.store.put_opts(&self.path(path), bytes.into(), PutMode::Create.into()).await {
+            match self.uploads.put_opts(&self.path(path), bytes.into(), PutMode::Create.into()).await {
                 Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
                     Ok(false)
                 }

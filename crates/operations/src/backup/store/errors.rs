@@ -78,7 +78,7 @@ pub(super) fn classify(error: &object_store::Error) -> Error {
         || matches!(error, PermissionDenied { .. } | Unauthenticated { .. })
     {
         Error::Denied(text)
-    } else if text.contains("x-amz-checksum-sha256") {
+    } else if text.contains("x-amz-") && text.contains("checksum") && !text.contains("Object Lock") {
         Error::Unavailable(format!(
             "{text}; to send no checksums, set AWS_REQUEST_CHECKSUM_CALCULATION=when_required"
         ))

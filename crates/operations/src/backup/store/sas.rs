@@ -1,6 +1,6 @@
 //! Deletes blobs one by one with a shared access signature (SAS).
 //!
-//! `object_store` deletes only through Blob Batch, which Azurite fails under a SAS.
+//! `object_store` deletes only through Blob Batch, which Azurite fails under an account SAS.
 
 use std::time::Duration;
 

@@ -158,7 +158,7 @@ fn a_locked_bucket_works_through_a_proxy_with_a_private_ca_and_without_deletes()
     for (change, code, cause) in [
         ("AWS_CA_BUNDLE=", "OL-6003", "name the store's CA"),
         (format!("HTTPS_PROXY={plain}").as_str(), "OL-6003", "proxy authorization required"),
-        ("AWS_REQUEST_CHECKSUM_CALCULATION=when_required", "OL-6003", "A checksum is required"),
+        ("AWS_REQUEST_CHECKSUM_CALCULATION=when_required", "OL-6003", "using Object Lock"),
         ("AWS_HTTP2_ONLY=true", "OL-6002", "AWS_HTTP2_ONLY is not supported"),
     ] {
         configure(&format!("{change}\nAWS_MAX_ATTEMPTS=1"));
