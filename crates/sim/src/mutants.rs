@@ -72,6 +72,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("unarchived-entries-compacted", 32),
     ("snapshot-before-gap-used", 75),
     ("mailbox-reordered", 16),
+    ("reset-drops-events", 8),
     ("held-turn-consumes-events", 15),
     ("leader-replaced-by-way-of-four", 167),
     ("silent-voter-waits-for-all", 55),

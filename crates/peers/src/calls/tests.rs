@@ -575,7 +575,7 @@ fn every_query_result_round_trips() {
 #[test]
 fn every_outcome_round_trips() {
     assert_eq!(Refusal::of(12), Some(Refusal::PayloadMissing));
-    assert_eq!(outcomes().len(), 17 + 16 + 30, "each reason and each refusal once");
+    assert_eq!(outcomes().len(), 17 + 17 + 30, "each reason and each refusal once");
     for given in outcomes() {
         assert_eq!(read_outcome(outcome(&given)), Ok(given));
     }

@@ -26,6 +26,8 @@ const EXEMPT: &[(&str, &str, &str)] = &[
     ("crates/xtask/src/test/javascript.rs", "saga", "names the sample"),
     ("crates/outlast/tests/sdk/", "*", "programs for the published SDKs speak those SDKs' words"),
     ("crates/ingress/src/grpc/workers/dapr/", "workflow", "Dapr's term, in its dialect"),
+    ("crates/engine/src/partition/apply/rewind/causes.rs", "workflow", "quotes an SDK's error"),
+    ("crates/ingress/src/grpc/workers/replay_check.rs", "workflow", "quotes an SDK's error"),
     ("crates/ingress/src/grpc/service.rs", "workflow", "Dapr's method names"),
     ("crates/runtime/src/observe/codes/request.rs", "workflow", "an error for Dapr's users"),
     ("crates/outlast/examples/bench/python/temporal.py", "workflow", "Temporal's API"),
