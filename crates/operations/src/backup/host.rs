@@ -12,6 +12,7 @@ use node::Node;
 use partition::messages::Unavailable;
 use procedures::{Host, OperationError, Work};
 
+use super::object_stores::read_pinned;
 use super::restore::{Pause, PausingStore};
 use super::{ObjectStores, off_runtime};
 
@@ -67,10 +68,7 @@ impl Host for JobHost {
         };
         match source {
             // Restores take turns instead of staging slots, which a paused one would keep.
-            Some(archive) if self.pause.is_some() => {
-                let _pin = self.stores.pin(&archive).await;
-                off_runtime(work).await
-            }
+            Some(archive) if self.pause.is_some() => read_pinned(self.stores.pin(&archive).await, work).await,
             Some(archive) => self.stores.staging(&archive, work).await,
             None => off_runtime(work).await,
         }

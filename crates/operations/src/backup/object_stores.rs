@@ -88,15 +88,7 @@ impl ObjectStores {
     ) -> Result<T, OperationError> {
         let pin = self.pin(archive).await;
         let _permit = self.stagings.acquire().await;
-        let outcome = off_runtime(work).await;
-        // No listing shows altered bytes, so this reader may be the only one to know.
-        if let Err(OperationError::Archive(error @ archive::Error::Corrupt { .. })) = &outcome
-            && pin.is_some()
-        {
-            let damage = [error.clone()];
-            drop(archive::damage::mark(archive, &damage).await);
-        }
-        outcome
+        read_pinned(pin, work).await
     }
 
     /// Best effort, so that read-only credentials suffice. Without the pin, retention can make a reader fail.
@@ -108,6 +100,21 @@ impl ObjectStores {
         }
         pin
     }
+}
+
+/// Runs `work` off the runtime. If it may write to the archive, it marks a corrupt object, which no listing shows.
+pub(super) async fn read_pinned<T: Send + 'static>(
+    pin: Option<Pin>,
+    work: impl AsyncFnOnce() -> Result<T, OperationError> + Send + 'static,
+) -> Result<T, OperationError> {
+    let error = match off_runtime(work).await {
+        Err(OperationError::Archive(error @ archive::Error::Corrupt { .. })) => error,
+        outcome => return outcome,
+    };
+    if let Some(pin) = &pin {
+        drop(archive::damage::mark(&pin.archive, std::slice::from_ref(&error)).await);
+    }
+    Err(error.into())
 }
 
 /// Removes a retention pin on drop, so also when its reader is cancelled. One that is left behind expires.

@@ -58,7 +58,7 @@ fn a_store_that_loses_objects_is_reported_and_healed() {
     assert_eq!(run(&server, "backup list orders")["archives"][0]["gaps"], json!([]));
 
     for folder in ["archives", "data"] {
-        std::fs::rename(store.join(folder), scratch.join(folder)).unwrap();
+        std::fs::rename(store.join(folder), scratch.join(folder).with_extension("lost")).unwrap();
     }
     server.ask_until(&words("backup create orders"), |it| it["at"].is_string());
     server.kill();
