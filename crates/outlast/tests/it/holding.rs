@@ -35,7 +35,7 @@ fn a_bad_release_is_reported_across_a_restart_and_undone_by_rolling_back() {
     server.kill_and_restart();
 
     for (id, cause) in
-        [("renames", "NonDeterminismError"), ("throws", "<missing>"), ("returns", "finished before")]
+        [("renames", "NonDeterminismError"), ("throws", "<missing>"), ("continues", "finished before")]
     {
         let waiting = &server.ask(&["instance", "show", id])["waiting_for"];
         let detail = waiting["detail"].to_string();
@@ -70,7 +70,9 @@ fn new_hubs_hold_unless_the_command_or_cluster_file_says_otherwise() {
     let file = scratch.join("cluster.toml");
     let hubs = "[hubs.b]\non_nondeterminism = 'hold'\n[hubs.c]\n[hubs.d]\non_nondeterminism = 'fail'\n";
     std::fs::write(&file, hubs).expect("the folder is writable");
-    server.ask(&["cluster", "apply", file.to_str().expect("UTF-8")]);
+    let file = file.to_str().expect("UTF-8");
+    let planned = server.ask(&["cluster", "apply", file]);
+    server.ask(&["cluster", "apply", file, "--plan", planned["plan"].as_str().expect("a plan has an id")]);
     for (hub, policy) in [("a", "hold"), ("b", "hold"), ("c", "hold"), ("d", "fail")] {
         assert_eq!(server.ask(&["hub", "limit", hub])["on_nondeterminism"], policy, "{hub}");
     }

@@ -1,7 +1,7 @@
 //! Recognises the signs of incompatible code in each SDK's turn response.
 //!
 //! SDKs report a step that differs from the history. Most do not report code that throws before the end of the
-//! history, and Python's does not report code that returns there. The id of the final action reveals both.
+//! history, and Python's does not report code that continues as new there. The id of the final action reveals both.
 
 use std::sync::atomic::Ordering;
 

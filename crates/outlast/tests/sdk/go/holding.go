@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"sync/atomic"
 
 	"github.com/microsoft/durabletask-go/task"
@@ -14,10 +13,8 @@ func holding(s *server) {
 	defer s.worker(functions{"plusOne": plusOne, "order": func(ctx *task.OrchestrationContext) (any, error) {
 		switch runs.Add(1) {
 		case 2:
-			return nil, fmt.Errorf("the order failed: %w", ctx.CreateTimer(deadline).Await(nil))
-		case 3:
 			return nil, errors.New("this release fails in replay")
-		case 4:
+		case 3:
 			return "too early", nil
 		}
 		var number int

@@ -1,5 +1,6 @@
 """Assertions shared by the dialect scenarios."""
 
+import threading
 import time
 from collections.abc import Callable
 
@@ -22,4 +23,4 @@ def until(condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + TIMEOUT
     while not condition():
         assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.02)
+        threading.Event().wait(0.02)

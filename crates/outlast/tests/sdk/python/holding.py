@@ -12,7 +12,7 @@ from durabletask.entities import EntityInstanceId
 from durabletask.worker import TaskHubGrpcWorker
 
 ADDRESS, RELEASE = sys.argv[1:]
-ORDERS = ["renames", "throws", "returns", "cancelled"]
+ORDERS = ["renames", "throws", "continues", "cancelled"]
 charges = []
 
 
@@ -26,8 +26,8 @@ def account(_, amount):
 
 def order(ctx, _):
     change = ctx.instance_id if RELEASE == "bad" else None
-    if change == "returns":
-        return "too early"
+    if change == "continues":
+        return ctx.continue_as_new(None)
     yield ctx.call_activity("renamed" if change in ("renames", "cancelled") else "charge")
     entity = EntityInstanceId("account", ctx.instance_id)
     with (yield ctx.lock_entities([entity])):
