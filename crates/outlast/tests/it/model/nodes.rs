@@ -16,7 +16,7 @@ pub(super) const REQUEST_LOG: &str = "requests.log";
 const SETTINGS: Settings = &[
     ("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"),
     ("OUTLAST_HTTP__LISTEN", "127.0.0.1:0"),
-    ("OUTLAST_BACKUP__INTERVAL", "300ms"),
+    ("OUTLAST_BACKUP__INTERVAL", "1s"),
     ("OUTLAST_STORAGE__SEGMENT_BYTES", "1MiB"),
     ("OUTLAST_STORAGE__STALL_AFTER", "2m"),
     ("OUTLAST_SERVING__LEASE", "6s"),

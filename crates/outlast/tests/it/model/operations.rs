@@ -93,7 +93,18 @@ impl World {
     /// A replay brings back all that the last restore or recovery discarded, or reports that it is incomplete.
     pub(super) fn replay(&mut self) {
         let (sent, before) = (Timestamp::now(), self.history.live().acknowledged());
-        let task = self.must("backup replay", &|it| it.task("hubs/orders/backup/replay", &json!({})));
+        let task = match self.attempt("backup replay", &|it| it.task("hubs/orders/backup/replay", &json!({})))
+        {
+            // A recovery that cannot have lost anything leaves nothing to replay.
+            Err(problem)
+                if problem["code"] == "OL-6011"
+                    && self.topology == Topology::SingleCopy
+                    && self.history.rolled_back.is_empty() =>
+            {
+                return;
+            }
+            reply => reply.unwrap_or_else(|problem| panic!("backup replay failed: {problem}")),
+        };
         let (receipt, state) = (&task["result"]["replay"], self.owner.client().instances("orders"));
         if receipt["complete"] == false {
             let has_cause =

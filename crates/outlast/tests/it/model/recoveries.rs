@@ -85,13 +85,16 @@ impl World {
         self.note(format!("  {name} survives"));
         let plan =
             format!("cluster recover plan --data {name} --dead {dead} --accept-single-copy --out plan.json");
-        if self.owner.offline(&plan).is_err() {
+        let plan = self.owner.offline(&plan).unwrap_or_else(|_| {
             self.end_fault();
-            self.owner.offline(&plan).unwrap();
-        }
+            self.owner.offline(&plan).unwrap()
+        });
         self.owner.offline(&format!("cluster recover apply --data {name} --plan plan.json --yes")).unwrap();
         self.owner.start();
-        self.decide(&before["instances"]);
+        // The survivor may have the only replica of both partitions.
+        if items(&plan["groups"]).iter().any(|it| text(&it["group"]).starts_with("orders/")) {
+            self.decide(&before["instances"]);
+        }
     }
 
     /// Checks the receipt of the hub's running recovery. Then it keeps what survived, or restores the latest backup.

@@ -10,7 +10,7 @@ use super::store::{Fault, URL};
 use super::world::{Rival, RivalKind, World};
 
 const THAW: &str = "POST hubs/orders/thaw?accept_single_copy=true&attest_source_dead=true";
-const SOURCE_MAY_RUN: &str = "OL-6030";
+const SOURCE_MAY_RUN: &str = "OL-6050";
 
 /// Plans a restore of one hub, runs it, and returns that hub's plan.
 fn restore(client: &Client, kind: &str, request: &Value) -> Reply {
@@ -28,7 +28,12 @@ impl World {
     fn restore(&mut self, kind: &str, request: &Value, source: &Value) -> (Value, Ids) {
         self.note(format!("  {} restores {request}", self.owner.name));
         let plan = self.must("the restore", &|it| restore(it, kind, request));
-        let state = self.owner.client().instances(text(&plan["hub"]));
+        let (client, hub) = (self.owner.client(), text(&plan["hub"]));
+        // Data routes learn of a replacement a moment late. This request brings the node up to date.
+        client.wait_for(&format!("hubs/{hub}/backup"), &|it| {
+            items(&it["hubs"][0]["freezes"]).contains(&json!("restored"))
+        });
+        let state = client.instances(hub);
         self.check_restored(source, &plan["point"], &state);
         (plan, state)
     }
