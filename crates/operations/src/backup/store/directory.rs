@@ -222,7 +222,11 @@ impl<'a> Root<'a> {
             if let Some(stat) = if_found(fs::statat(&folder, &name, AtFlags::empty()))?
                 && FileType::from_raw_mode(stat.st_mode) != FileType::Directory
             {
-                objects.push(Listed { name, bytes: stat.st_size.unsigned_abs() });
+                // Only a regular file has a size, and one that is listed too small counts as truncated.
+                let is_regular = FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile;
+                let bytes =
+                    if is_regular { stat.st_size.unsigned_abs() } else { archive::writer::PAGE_BYTES as u64 };
+                objects.push(Listed { name, bytes });
             }
         }
         Ok(ListPage { objects, is_last: true })
