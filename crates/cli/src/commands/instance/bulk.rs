@@ -62,7 +62,7 @@ impl Selection {
         }
         let total = apply(query, &request, preview, global).await?;
         if total.only_replayed > 0 {
-            output::note(&format!(
+            global.hint(&format!(
                 "no step runs again in {} of them, so nothing changes unless the code has been fixed or rolled back",
                 total.only_replayed
             ));

@@ -69,7 +69,7 @@ impl Rewind {
             let request = api::rewind_instance(&global.hub, id, &dry, &reason);
             let preview = Client::of(global).dry_if(true).send(request).await?;
             let plan = preview.value.plan.clone().unwrap_or_default();
-            plan.warnings.iter().for_each(|warning| output::note(&cell::plain(warning)));
+            plan.warnings.iter().for_each(|warning| global.hint(&cell::plain(warning)));
             if selection.dry_run {
                 global.hint("nothing was changed");
                 let rows: Vec<_> = plan.steps.into_iter().map(Document::new).collect();
@@ -77,7 +77,7 @@ impl Rewind {
             }
             for RewindStep { event, kind, name, target, effect } in plan.steps {
                 let step = format!("{event:>5}  {effect}: {kind} {name} {}", target.unwrap_or_default());
-                output::note(&cell::plain(&step.trim_end()));
+                global.hint(&cell::plain(&step.trim_end()));
             }
             selection.consent.check(&format!("reset instance {id:?}, discarding its later history"))?;
             query.execution = Some(plan.execution);
