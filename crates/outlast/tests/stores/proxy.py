@@ -10,6 +10,7 @@ import base64
 import datetime
 import http.client
 import ipaddress
+import re
 import ssl
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -56,6 +57,7 @@ class Proxy(BaseHTTPRequestHandler):
     def serve(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         is_tunnelled = isinstance(self.request, ssl.SSLSocket)
+        is_checksummed_put = self.command == "PUT" and "x-amz-checksum-sha256" in self.headers
         if self.headers.get("Proxy-Authorization") != (None if is_tunnelled else PASSWORD):
             self.reply(407)
         elif self.command == "CONNECT":
@@ -64,10 +66,12 @@ class Proxy(BaseHTTPRequestHandler):
             self.setup()
         elif self.path.startswith("/") != is_tunnelled:
             self.reply(400, b"only a forwarded request has an absolute URL")
-        elif ("x-amz-sdk-checksum" in self.headers["Authorization"]) != ("x-amz-checksum-sha256" in self.headers):
+        elif ("x-amz-sdk-checksum" in self.headers["Authorization"]) != is_checksummed_put:
             self.reply(400, b"a checksum and its signed algorithm belong together")
         elif self.command in ("POST", "DELETE") and "append-only" in self.headers["Authorization"]:
-            self.reply(200, b"<DeleteResult><Error><Key>k</Key><Code>AccessDenied</Code><Message/></Error></DeleteResult>")
+            denial = b"<Error>%s<Code>AccessDenied</Code><Message>Access Denied</Message></Error>"
+            denials = b"".join(denial % key for key in re.findall(b"<Key>.*?</Key>", body))
+            self.reply(200, b"<DeleteResult>%s</DeleteResult>" % denials)
         else:
             moto = http.client.HTTPConnection(MOTO)
             moto.request(self.command, self.path, body, dict(self.headers))
