@@ -69,6 +69,7 @@ pub fn all() -> Vec<Mutant> {
 /// tries all seeds and prints a replacement.
 const FOUND_BY: &[(&str, u64)] = &[
     ("pins-ignored", 9),
+    ("holes-ignored", 6),
     ("unarchived-entries-compacted", 32),
     ("snapshot-before-gap-used", 75),
     ("mailbox-reordered", 16),
