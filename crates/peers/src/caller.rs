@@ -83,7 +83,9 @@ impl RemoteReplier<Outcome> for Caller {
             (Some(span), Err(why)) => span.finish(Err(why)),
             (None, _) | (_, Ok(Outcome::Catalog(_))) => {}
         }
-        if outcome.is_err() {
+        if let (Err(Unavailable::NotLeading), Some((dispatch, token))) = (&outcome, &self.answers) {
+            dispatch.await_retry(token);
+        } else if outcome.is_err() {
             self.unanswered();
         } else if matches!(outcome, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing))))
             && let Some((dispatch, token)) = &self.answers

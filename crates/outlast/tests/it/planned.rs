@@ -1,8 +1,11 @@
 //! Planned events and a bad release under load. The workers, the load and the checks are in `planned.py`.
 
+use std::process::ExitStatus;
+
 use crate::cluster::Cluster;
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
+use crate::until::until_it_is;
 
 #[test]
 fn no_activity_runs_twice_through_deployments_leader_moves_and_a_rollback() {
@@ -24,8 +27,12 @@ fn no_activity_runs_twice_through_deployments_leader_moves_and_a_rollback() {
     step("deploy good");
     // From here on, both stopping and connected workers hold running work.
     step("block");
-    cluster.move_leaders("n2");
-    cluster.move_leaders("n3");
+    for partition in ["0", "1", "2", "3"] {
+        // Under load, a target that lags may be refused at first.
+        let command = ["partition", "move-leader", "default", partition, "--to", "n3"];
+        until_it_is(|| cluster.nodes[0].server().outlast(&command).ended(), ExitStatus::success);
+    }
+    // This moves every leader again, to the workers' own nodes.
     cluster.stop(2);
     cluster.start_again(2);
     step("unblock");

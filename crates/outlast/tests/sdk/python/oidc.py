@@ -16,10 +16,9 @@ from urllib.parse import quote, urlencode, urljoin
 from urllib.request import Request
 
 import grpc
-from durabletask.worker import TaskHubGrpcWorker
-
 import otlp
 import traced
+from durabletask.worker import TaskHubGrpcWorker
 from pods import DEADLINE, until
 from single_node import Node, open_url
 

@@ -12,7 +12,6 @@ from pathlib import Path
 from durabletask.client import TaskHubGrpcClient
 from durabletask.entities import EntityInstanceId
 from durabletask.worker import ConcurrencyOptions, TaskHubGrpcWorker
-
 from pods import DEADLINE, until
 
 ROLE, DIRECTORY, *ADDRESSES = sys.argv[1:]
@@ -89,6 +88,9 @@ class Shop:
     def order_steadily(self):
         while len(self.small) < 1000 and not self.closing.wait(0.1):
             self.small.append(self.client.schedule_new_orchestration(small, instance_id=f"small-{len(self.small)}"))
+            # At most ten are open, so that a slow machine keeps up.
+            if len(self.small) >= 10:
+                self.client.wait_for_orchestration_completion(self.small[-10], timeout=3 * DEADLINE)
 
     def deploy(self, release):
         for address in ADDRESSES:

@@ -22,6 +22,8 @@ use crate::dispatch::token::{Task, Token};
 const REPORT_WAIT: Duration = Duration::from_secs(5);
 /// How long work stays with a worker that may not have it.
 pub const UNCONFIRMED_MAX: Duration = Duration::from_secs(600);
+/// Longer than a gateway looks for a leader.
+const RETRY_WAIT: Duration = Duration::from_secs(20);
 
 /// A leadership's lineage and term.
 type Leadership = (u64, u64);
@@ -224,6 +226,21 @@ impl Matcher {
         inherited.is_answered = true;
         if let Some(&DeliveryAttempt { stream, sequence, .. }) = self.hand_outs.get(&inherited.hand_out) {
             self.note_completion(stream, sequence);
+        }
+    }
+
+    /// A result was turned away during a leadership transfer, and its gateway will send it again.
+    pub(in crate::dispatch) fn await_retry(&mut self, hand_out: DeliveryId, work: WorkName<'_>) {
+        let due = self.now + RETRY_WAIT;
+        let inherited = self.inherited_key(work).and_then(|key| self.inherited.get_mut(&key));
+        if let Some(inherited) = inherited.filter(|it| it.issued.0 == hand_out) {
+            inherited.until = due;
+        }
+        if let Some((id, item)) = self.find(work).and_then(|id| Some((id, self.items.get_mut(&id)?)))
+            && item.state == (State::Answered { hand_out })
+        {
+            (item.state, item.attempts) = (State::Delayed { due }, item.attempts.saturating_sub(1));
+            self.delayed.insert((due, id));
         }
     }
 

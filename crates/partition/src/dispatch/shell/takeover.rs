@@ -6,7 +6,7 @@ use std::sync::Arc;
 use engine::id::{NodeId, PartitionId};
 use runtime::transport::frame::{LeaderAnnouncement, RunningWork};
 
-use super::{Dispatch, Past, Route, SizeLimit, WorkerStream};
+use super::{Dispatch, Past, Route, SizeLimit, Task, Token, WorkerStream};
 
 fn leadership(leader: &LeaderAnnouncement) -> (PartitionId, (u64, u64)) {
     (PartitionId(leader.partition), (leader.lineage, leader.term))
@@ -29,6 +29,16 @@ impl Dispatch {
         inner.routes.insert(id, Arc::clone(&route));
         self.unlock(inner);
         Some(WorkerStream { dispatch: self.clone(), id, route })
+    }
+
+    /// Like [`Self::unanswered`], for a response that its gateway will send again.
+    pub fn await_retry(&self, token: &Token) {
+        match token.task {
+            Task::Turn { .. } => self.unanswered(token),
+            Task::Activity { .. } | Task::Batch { .. } => {
+                self.change_now(|matcher| matcher.await_retry(token.hand_out, token.work_name()))
+            }
+        }
     }
 
     /// Stops waiting for a node's reply to one announcement, or to all.

@@ -95,6 +95,21 @@ fn inherited_work_is_redelivered_however_it_fails() {
 }
 
 #[test]
+fn a_result_that_meets_a_leadership_transfer_has_time_to_be_retried() {
+    let (mut table, works) = (taking_over(), [activity("own", 0), activity("inherited", 0)]);
+    report(&mut table, &[token("inherited")], true);
+    works.iter().for_each(|work| table.offer(work));
+    for (hand_out, work) in [table.one().hand_out, DeliveryId(1)].into_iter().zip(&works) {
+        table.matcher.answered(hand_out, work.name(), epoch(1));
+        table.matcher.await_retry(hand_out, work.name());
+    }
+    table.wait(19_000);
+    assert_eq!(table.works(), []);
+    table.wait(1_000);
+    assert_eq!(table.works(), works);
+}
+
+#[test]
 fn a_takeover_ends_without_a_lost_or_late_node() {
     let ends: [fn(&mut Table); 2] =
         [|table| table.matcher.reported(GATEWAY, None), |table| table.wait(5_000)];
