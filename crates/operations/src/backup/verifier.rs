@@ -61,7 +61,12 @@ impl BackupService {
         let Some(last) = last else { return Ok(None) };
         if upkeep.pruned != last.at.into() && self.may_prune(&archive).await? {
             (upkeep.pruned, upkeep.not_pruned) = (last.at.into(), None);
-            match Box::pin(retention::prune(&archive, DAY * hub.backup.keep_days, self.now())).await {
+            let prune = async {
+                // Without the right to delete, leftover pins would suspend retention before it meets the denial.
+                retention::unpin(&archive, "probe").await?;
+                retention::prune(&archive, DAY * hub.backup.keep_days, self.now()).await
+            };
+            match Box::pin(prune).await {
                 Ok(objects) => tracing::debug!(hub = hub.name, objects, "backup retention ran"),
                 Err(error @ Error::Denied(_)) => {
                     upkeep.not_pruned = Some(OperationError::from(error).record())

@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use super::*;
 use crate::cluster::free;
 use crate::stores::Store;
+use crate::until::until_it_is;
 
 const REQUESTS_MAX: usize = 100;
 
@@ -173,6 +174,7 @@ fn a_locked_bucket_works_through_a_proxy_with_a_private_ca_and_without_deletes()
     start(&server, "orders", "first");
     create(&server, "orders");
     run(&server, "backup verify orders");
+    until_it_is(|| server.get("/metrics"), |it| it.contains("OL-6042"));
     run(&server, "hub restore orders --as copy --no-preview --yes");
     assert_eq!(instances(&server, "copy"), ["first"]);
     assert!(!server.log().contains("hunter2"));
