@@ -9,7 +9,7 @@ public final class Holding {
                     .orchestration("order", context -> {
                         int run = runs.incrementAndGet();
                         if (run == 2) {
-                            context.waitForExternalEvent("approval").await();
+                            return;
                         } else if (run == 3) {
                             throw new IllegalArgumentException("this release fails in replay");
                         }
