@@ -34,7 +34,8 @@ fn a_replay_follows_two_restores_and_accounts_for_everything_else() {
     assert_eq!(instances(&server, "orders"), ["between", "first", "kept-at-first"]);
     // The hub's own archive shows the first replay, however long ago that was.
     assert_eq!(field(&run(&server, "backup replay orders --dry-run")["commands"], "outcome"), ["present"; 2]);
-    assert_eq!(field(&run_remedy(&server, &receipt["left_out"][0])["commands"], "id"), ["discarded"]);
+    run_remedy(&server, &receipt["left_out"][0]);
+    assert_eq!(instances(&server, "orders"), ["between", "discarded", "first", "kept-at-first"]);
 }
 
 #[test]
