@@ -56,7 +56,13 @@ impl LocalCatalog {
             .recoveries
             .iter()
             .any(|it| it.trigger() == Trigger::Offline && Timestamp::from(it.began) > head.time());
-        head.cluster == self.backups.cluster
+        // A catalog that was recovered without its backup id takes the plan's. Its archives show the former one.
+        let archives =
+            self.recoveries.iter().map(|it| &it.backup).chain(self.hubs.iter().map(|it| &it.backup));
+        let is_former_id = is_inherited
+            && self.recoveries.iter().any(|it| it.plan == self.backups.cluster)
+            && archives.filter_map(|it| history.founding(&it.archive)).any(|it| it.cluster == head.cluster);
+        (head.cluster == self.backups.cluster || is_former_id)
             && history.claim.is_none()
             && (head.is_derived || is_known || is_inherited)
     }

@@ -108,25 +108,39 @@ impl Recovered {
         if histories.is_empty() && self.hubs.iter().any(|it| it.backup.url == url) {
             return Err(archive::Error::Unavailable("it holds no archive".to_owned()).into());
         }
-        for history in
-            histories.values().flat_map(|it| &it.all).filter(|it| it.involves(&self.backups.cluster))
-        {
-            found.extend(self.of_history(url, history));
+        let all: Vec<&History> = histories.values().flat_map(|it| &it.all).collect();
+        let cluster = self.lost_id(&all);
+        for history in all.into_iter().filter(|it| it.involves(&cluster)) {
+            found.extend(self.of_history(url, history, &cluster));
         }
-        if let Some(lost) = self.lost_catalog(&bucket).await? {
+        if let Some(lost) = self.lost_catalog(&bucket, &cluster).await? {
             found.extend(self.of_catalog(&lost, urls));
         }
         Ok(found)
     }
 
+    /// The lost catalog's backup id. Survivors that never learned it use the plan's id, but their archives show it.
+    fn lost_id(&self, histories: &[&History]) -> String {
+        let mut archives = self.jobs.iter().map(|it| &it.backup).chain(self.hubs.iter().map(|it| &it.backup));
+        let record = archives.find_map(|config| histories.iter().find_map(|it| it.founding(&config.archive)));
+        record
+            .filter(|_| self.backups.cluster == self.plan)
+            .map_or(&self.backups.cluster, |it| &it.cluster)
+            .clone()
+    }
+
     /// The last snapshot of the lost catalog, if it is ahead. The recovered cluster moves it aside when it starts.
-    async fn lost_catalog(&self, bucket: &Bucket) -> Result<Option<CatalogSnapshot>, archive::Error> {
+    async fn lost_catalog(
+        &self,
+        bucket: &Bucket,
+        cluster: &str,
+    ) -> Result<Option<CatalogSnapshot>, archive::Error> {
         let moved = bucket.store.list("lost-catalogs", "").await?;
         let newest = moved.into_iter().map(|it| it.name).filter(|it| it.starts_with(&self.plan)).max();
         if let Some(name) = newest {
             return bucket.find(&format!("lost-catalogs/{name}")).await;
         }
-        let newest = bucket.catalogs(Some(&self.backups.cluster)).await?.pop();
+        let newest = bucket.catalogs(Some(cluster)).await?.pop();
         Ok(newest.filter(|it| it.audit_number > self.audit_number && Timestamp::from(it.at) < self.at))
     }
 
@@ -140,7 +154,7 @@ impl Recovered {
         format!("outlast hub restore {hub} --from {url} --archive {archive} {target}")
     }
 
-    fn of_history(&self, url: &str, history: &History) -> Option<Omission> {
+    fn of_history(&self, url: &str, history: &History, cluster: &str) -> Option<Omission> {
         let (name, hub) = (&history.hub, shell_word(&history.hub));
         let local = self.hubs.iter().find(|it| it.name == *name);
         let kept = self.jobs.iter().find(|job| {
@@ -151,15 +165,14 @@ impl Recovered {
         let known = kept.map(|job| &job.backup.archive).or(local.map(|it| &it.backup.archive));
         let last = match known.filter(|it| history.founding(it).is_some()) {
             Some(known) => history.after(known).filter(|it| kept.is_none() || it.time() < self.at).last()?,
-            None => Some(history.head())
-                .filter(|it| it.cluster == self.backups.cluster && !it.cause().is_end())?,
+            None => Some(history.head()).filter(|it| it.cluster == cluster && !it.cause().is_end())?,
         };
         if local.and_then(|it| it.origin.as_ref()).is_some_and(|it| it.archive == last.archive) {
             return None;
         }
         let (archive, at, cause) = (&last.archive, show_time(last.time()), last.cause().name());
         let list = format!("outlast backup list {hub} --from {}", shell_word(url));
-        Some(if last.cluster != self.backups.cluster {
+        Some(if last.cluster != cluster && last.cluster != self.backups.cluster {
             omission(
                 format!("another cluster has owned task hub {name:?} since {at}, with archive {archive}"),
                 list,
