@@ -180,6 +180,7 @@ const RECOVERIES: &[&str] = &[
 /// Seeded bugs in code that is not simulated, such as routing, or that no run reaches. Their own crates' tests detect
 /// them.
 const ELSEWHERE: &[&str] = &[
+    "batch-of-lost-entries-accepted",
     // Found by the engine's simulation of concurrent transactions.
     "stale-process-commits",
     "conflict-keeps-earlier-writes",

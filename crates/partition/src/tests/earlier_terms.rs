@@ -60,3 +60,13 @@ fn a_later_leader_accepts_a_batch_only_if_it_was_built_from_committed_entries() 
         assert_eq!(solo.ask(Command::CompleteEntityBatch(sound.clone())), reply);
     }
 }
+
+#[cfg(debug_assertions)]
+#[test]
+fn accepting_a_batch_of_lost_entries_is_detected() {
+    mutants::set(Some("batch-of-lost-entries-accepted"));
+    let found =
+        std::panic::catch_unwind(a_later_leader_accepts_a_batch_only_if_it_was_built_from_committed_entries);
+    mutants::set(None);
+    assert!(found.is_err());
+}
