@@ -54,10 +54,19 @@ impl World {
         let is_prompted = self.pick(3) > 0;
         let Some(rival) = &mut self.rival else { return };
         if rival.kind == RivalKind::DeadMajority {
-            until_with_backoff(|| match rival.cluster.has_quorum() {
-                true => Err("two writers: the nodes that were declared dead keep running".to_owned()),
-                false => Ok(()),
+            // An expelled node keeps running, but refuses to start again.
+            let is_running = until_with_backoff(|| {
+                if !rival.cluster.has_quorum() {
+                    return Ok(false);
+                }
+                let (Ok(status) | Err(status)) = rival.cluster.client().send("GET status", &Value::Null);
+                status
+                    .to_string()
+                    .contains("OL-5017")
+                    .then_some(true)
+                    .ok_or_else(|| format!("a node that was declared dead is not expelled: {status}"))
             });
+            assert!(!(is_running && self.write_to_rival()), "two writers: an expelled node accepts writes");
         } else if rival.cluster.has_quorum() {
             let (client, kind, branch) = (rival.cluster.client(), rival.kind, rival.branch);
             if !is_prompted {

@@ -19,7 +19,8 @@ use std::sync::Mutex;
 use self::plan::Plan;
 use self::world::World;
 
-const GATE_SEEDS: &str = "0..4";
+/// Short seeds that together run nearly every operation.
+const GATE_SEEDS: &str = "2,3,6,8";
 const JOBS_DEFAULT: usize = 4;
 
 /// Parses a list such as `3,10..20`.
@@ -49,10 +50,16 @@ fn run_seed(seed: u64, plan: Plan) -> Option<String> {
 
 #[test]
 fn seeded_operations_agree_with_the_model() {
-    let seeds = parse_seeds(&std::env::var("MODEL_SEEDS").unwrap_or_else(|_| GATE_SEEDS.to_owned()));
+    let mut seeds = parse_seeds(&std::env::var("MODEL_SEEDS").unwrap_or_else(|_| GATE_SEEDS.to_owned()));
+    if let Ok(wanted) = std::env::var("MODEL_WITH") {
+        seeds.retain(|seed| {
+            let steps = format!("{:?}", Plan::generate(*seed).steps);
+            wanted.split(',').all(|name| steps.contains(name))
+        });
+    }
     let jobs =
         std::env::var("MODEL_JOBS").map_or(JOBS_DEFAULT, |it| it.parse().expect("MODEL_JOBS is a number"));
-    assert!(jobs > 0 && !seeds.is_empty(), "MODEL_JOBS or MODEL_SEEDS selects nothing");
+    assert!(jobs > 0 && !seeds.is_empty(), "the MODEL_* variables select nothing");
     let (waiting, failures) = (Mutex::new(seeds.iter()), Mutex::new(Vec::new()));
     let next = || waiting.lock().unwrap().next().copied();
     std::thread::scope(|scope| {

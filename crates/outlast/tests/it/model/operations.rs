@@ -162,7 +162,9 @@ impl World {
     pub(super) fn return_rival(&mut self) {
         self.history.may_lack_log = true;
         let rival = self.rival.as_mut().unwrap();
-        self.store.set_fault_of(&rival.cluster.name, self.fault);
+        // Dead nodes that fail to read the store try again only a minute later.
+        self.store
+            .set_fault_of(&rival.cluster.name, self.fault.filter(|_| rival.kind != RivalKind::DeadMajority));
         rival.cluster.start();
         if rival.kind != RivalKind::DeadMajority {
             let is_accepted = self.write_to_rival();
