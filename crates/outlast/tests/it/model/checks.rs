@@ -12,6 +12,7 @@ use super::history::Ids;
 use super::world::{RivalKind, World};
 use crate::until::until_with_backoff;
 
+const DIFF: &str = "hubs/orders/backup/diff";
 /// Enough to reach both partitions almost always.
 const RIVAL_WRITES: usize = 5;
 
@@ -30,10 +31,29 @@ impl World {
         let state = self.owner.client().instances("orders");
         self.history.live().assert_state("the live hub", &state, Timestamp::MAX, Timestamp::MAX);
         self.check_rpo(&state);
+        self.check_listed(&state);
+    }
+
+    /// The status may rely on an earlier look at the store, so it gets time to notice a lost object. The list gets none.
+    pub(super) fn check_after_damage(&mut self) {
+        let (client, state) = (self.owner.client(), self.owner.client().instances("orders"));
+        until_with_backoff(|| {
+            let Some(claimed) = self.reported_as_backed_up() else { return Ok(()) };
+            let task = client
+                .task(DIFF, &json!({"samples": 1000}))
+                .map_err(|it| format!("the status reports an RPO despite {it}"))?;
+            let missing =
+                &self.history.live().acknowledged_by(claimed) - &undo(&task["result"]["diff"], &state);
+            missing.is_empty().then_some(()).ok_or_else(|| format!("the RPO ignores the loss of {missing:?}"))
+        });
+        self.check_listed(&state);
+    }
+
+    fn check_listed(&mut self, state: &Ids) {
         self.list_points();
         let index = self.pick(self.listed.len());
         if let Some(point) = self.listed.get(index) {
-            self.check_point(point, &state);
+            self.check_point(point, state);
         }
     }
 
@@ -96,13 +116,17 @@ impl World {
         self.rival.as_mut().unwrap().cluster.kill();
     }
 
+    /// The time up to which the RPO declares all writes restorable.
+    fn reported_as_backed_up(&self) -> Option<Timestamp> {
+        let (asked, status) = (Timestamp::now(), self.owner.client().get("hubs/orders/backup"));
+        Some(asked - Duration::from_millis(status["hubs"][0]["rpo_ms"].as_u64()?))
+    }
+
     /// The latest restore point has every write that is older than the reported RPO, or than the last `backup create`.
     fn check_rpo(&mut self, state: &Ids) {
-        let (asked, status) = (Timestamp::now(), self.owner.client().get("hubs/orders/backup"));
+        let claimed = self.reported_as_backed_up();
         let live = self.history.live_mut();
-        if let Some(rpo) = status["hubs"][0]["rpo_ms"].as_u64() {
-            live.backed_up = live.backed_up.max(asked - Duration::from_millis(rpo));
-        }
+        live.backed_up = live.backed_up.max(claimed.unwrap_or(Timestamp::MIN));
         if live.backed_up > Timestamp::MIN {
             self.check_source(&json!({}), state);
         }
@@ -155,16 +179,9 @@ impl World {
     /// Reads a point with `backup diff`, which stages it as a restore does but creates no hub. Returns its archive.
     fn check_source(&self, source: &Value, live: &Ids) -> String {
         let request = json!({"source": source, "samples": 1000});
-        let task = self
-            .must(&format!("reading the point {source}"), &|it| it.task("hubs/orders/backup/diff", &request));
-        let (diff, mut state) = (&task["result"]["diff"], live.clone());
-        for difference in items(&diff["instances"]["samples"]) {
-            match difference["before"].is_null() {
-                true => state.remove(text(&difference["id"])),
-                false => state.insert(text(&difference["id"]).to_owned()),
-            };
-        }
-        self.check_restored(source, &diff["point"], &state);
+        let task = self.must(&format!("reading the point {source}"), &|it| it.task(DIFF, &request));
+        let diff = &task["result"]["diff"];
+        self.check_restored(source, &diff["point"], &undo(diff, live));
         text(&diff["point"]["archive"]).to_owned()
     }
 
@@ -186,4 +203,16 @@ impl World {
         );
         branch.assert_state(&what, state, complete, end);
     }
+}
+
+/// The instances of the restore point that `diff` compares with the live hub.
+fn undo(diff: &Value, live: &Ids) -> Ids {
+    let mut state = live.clone();
+    for difference in items(&diff["instances"]["samples"]) {
+        match difference["before"].is_null() {
+            true => state.remove(text(&difference["id"])),
+            false => state.insert(text(&difference["id"]).to_owned()),
+        };
+    }
+    state
 }

@@ -144,7 +144,7 @@ impl World {
         self.history.may_lack_log = true;
         self.history.branches[index].backed_up = Timestamp::MIN;
         self.history.branches[index].created.clear();
-        self.check();
+        self.check_after_damage();
         self.back_up("");
     }
 
