@@ -53,8 +53,6 @@ pub struct Partition {
     pub(super) applied: LogId,
     /// The last entry known to be committed and applied.
     pub(super) committed: LogId,
-    /// The last entries of the latest terms before that of `committed`, oldest first.
-    pub(super) term_ends: Vec<LogId>,
     /// Up to `committed`.
     pub(super) timeline: Timeline,
     /// The log's commit index when a leader was found to lack commands that are committed here.
@@ -220,7 +218,6 @@ impl Partition {
             lineage,
             applied,
             committed: applied,
-            term_ends: Vec::new(),
             timeline: Timeline::of(&stored),
             forked_at: None,
             committing: Committing::default(),

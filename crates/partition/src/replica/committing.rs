@@ -87,9 +87,6 @@ impl Partition {
         if id.index > self.applied.index || mutants::active("own-entry-applied-again") {
             self.apply_committed(id, data)?;
         }
-        if id.term != self.committed.term {
-            self.record_term_end();
-        }
         self.committed = id;
         self.timeline.add(id, data);
         Ok(())

@@ -10,29 +10,24 @@ use crate::core::Partition;
 use crate::dispatch::RETENTION_SINCE;
 use crate::mutants;
 
-/// A batch from before this many elections runs again.
-const TERMS_MAX: usize = 16;
-
 impl Partition {
-    /// Call before committing the first entry of a later term.
-    pub(super) fn record_term_end(&mut self) {
-        if self.term_ends.len() == TERMS_MAX {
-            self.term_ends.remove(0);
-        }
-        self.term_ends.push(self.committed);
-    }
-
     /// The log index for a batch's token, or 0 while older nodes could not read such a token.
     pub(crate) fn batch_position(&self) -> u64 {
-        if self.tuning.agreed.edition() >= RETENTION_SINCE { self.applied.index } else { 0 }
+        if self.tuning.agreed.edition() < RETENTION_SINCE {
+            0
+        } else if self.applied == self.committed {
+            // The last entry may be an empty one, which the timeline omits.
+            self.timeline.last_of(self.applied.term).unwrap_or(0)
+        } else {
+            self.applied.index
+        }
     }
 
     pub(crate) fn adopt_batch_result(&self, result: &mut CompleteEntityBatch) {
         let built_at = std::mem::take(&mut result.built_at);
-        let end = self.term_ends.iter().find(|end| end.term == result.epoch.term);
-        if end.is_some_and(|end| {
-            (1..=end.index).contains(&built_at) || mutants::active("batch-of-lost-entries-accepted")
-        }) {
+        let is_committed =
+            self.timeline.last_of(result.epoch.term).is_some_and(|last| (1..=last).contains(&built_at));
+        if is_committed || mutants::active("batch-of-lost-entries-accepted") {
             result.epoch.term = self.group.term();
         }
     }

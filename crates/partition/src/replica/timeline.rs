@@ -87,6 +87,11 @@ impl Timeline {
         Self::decode(&stored.meta[..]).unwrap_or_default()
     }
 
+    /// The index of a recent term's last committed command.
+    pub(super) fn last_of(&self, term: u64) -> Option<u64> {
+        self.spans.iter().rfind(|span| span.term == term).map(|span| span.last)
+    }
+
     /// For a checkpoint's `meta`.
     fn encoded(&self) -> Bytes {
         self.encode_to_vec().into()

@@ -52,6 +52,11 @@ fn a_later_leader_accepts_a_batch_only_if_it_was_built_from_committed_entries() 
 
     let mut solo = Solo::start(&disk);
     solo.ask(signal("in its place"));
+    // After a checkpoint, the next start replays nothing of the batch's term.
+    solo.now = solo.now.plus(Duration::from_secs(2));
+    solo.feed(Event::Woke);
+    drop(solo);
+    let mut solo = Solo::start(&disk);
     let fenced = CompleteEntityBatch { epoch: TokenEpoch { lease: 0, ..sound.epoch }, ..sound.clone() };
     for stale in [speculative, of_older_version, fenced] {
         assert_eq!(solo.ask(Command::CompleteEntityBatch(stale)), Reply::Refused(Refusal::StaleWorkItem));
