@@ -1,4 +1,4 @@
-//! The envelope of every object: `hash (32) | format (4) | edition (4) | length (4) | LZ4 block`, big-endian.
+//! The envelope of every object: `hash (32) | format (4) | cluster version (4) | length (4) | LZ4 block`, big-endian.
 //!
 //! The BLAKE3 hash covers the object's path and everything after the hash, so a misplaced object is detected too. Later
 //! formats must keep the hash and the format field: that is how a reader tells a newer object from a corrupt one.
@@ -52,7 +52,7 @@ pub fn open<M: Message + Default>(path: &str, bytes: &[u8]) -> Result<M, Error> 
         return Err(Error::corrupt(path, "its checksum does not match; it was truncated, altered or moved"));
     }
     let mut rest = &bytes[HASH_BYTES..];
-    if rest.get_u32() > FORMAT || rest.get_u32() > engine::catalog::EDITION {
+    if rest.get_u32() > FORMAT || rest.get_u32() > engine::catalog::CLUSTER_VERSION {
         return Err(Error::Newer(path.to_owned()));
     }
     let length = rest.get_u32() as usize;

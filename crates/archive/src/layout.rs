@@ -56,7 +56,7 @@ pub struct Bucket {
     /// Paths are relative to the location's URL.
     pub store: Arc<dyn Store>,
     /// The cluster version with which objects are written. Older readers refuse them.
-    pub edition: u32,
+    pub cluster_version: u32,
 }
 
 impl Bucket {
@@ -91,11 +91,11 @@ impl Bucket {
 
     /// Writes an object, replacing any other.
     pub async fn put(&self, path: &str, object: &impl Message) -> Result<(), Error> {
-        self.store.put(path, frame::seal(path, self.edition, &object.encode_to_vec())).await
+        self.store.put(path, frame::seal(path, self.cluster_version, &object.encode_to_vec())).await
     }
 
     pub(crate) async fn create(&self, path: &str, object: &impl Message) -> Result<bool, Error> {
-        self.store.create(path, frame::seal(path, self.edition, &object.encode_to_vec())).await
+        self.store.create(path, frame::seal(path, self.cluster_version, &object.encode_to_vec())).await
     }
 
     /// A sorted listing without the hidden files that file managers and sync tools leave in directories.
@@ -258,7 +258,7 @@ impl Archive {
     /// Claims the hub for a restored cluster. Returns the claim that won.
     pub async fn supersede(&self, claim: &Claim) -> Result<Claim, Error> {
         // The old owner may run an earlier cluster version, and must be able to read it.
-        let bucket = Bucket { edition: BACKUP_SINCE, ..self.bucket.clone() };
+        let bucket = Bucket { cluster_version: BACKUP_SINCE, ..self.bucket.clone() };
         bucket.create(&self.path("superseded"), claim).await?;
         Ok(self.bucket.read(&self.path("superseded")).await?.0)
     }

@@ -87,7 +87,7 @@ pub async fn append(
         previous_head,
         tally: tally.or(Some(Tally { origin: first, count: 0, bytes: 0 })),
     };
-    let sealed = frame::seal(&path, archive.bucket.edition, &segment.encode_to_vec());
+    let sealed = frame::seal(&path, archive.bucket.cluster_version, &segment.encode_to_vec());
     let mut bytes = sealed.len() as u64;
     if !store.create(&path, sealed.clone()).await? {
         match archive.bucket.read::<Segment>(&path).await {
@@ -262,7 +262,7 @@ pub async fn snapshot(
         // Named by content, so that two uploads of one index cannot damage each other.
         let name = format!("{:020}-{:.32}", applied.index, blake3::hash(&body).to_hex().as_str());
         let path = archive.page_path(partition, &name);
-        let sealed = frame::seal(&path, archive.bucket.edition, &body);
+        let sealed = frame::seal(&path, archive.bucket.cluster_version, &body);
         bytes += body.len() as u64;
         manifest.bytes += sealed.len() as u64;
         manifest.pages.push(name);

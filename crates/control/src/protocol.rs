@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use engine::catalog::placement::Move;
 use engine::catalog::{
-    AuditPage, HubView, PlaceReplicas, PlacementView, RaiseEdition, Refusal, RegisterNode,
+    AuditPage, HubView, PlaceReplicas, PlacementView, RaiseClusterVersion, Refusal, RegisterNode,
 };
 use engine::id::{HubId, NodeId};
 use engine::serving::Group;
@@ -52,9 +52,9 @@ pub trait LocalState {
     /// The nodes that this node has a session with.
     fn connected_nodes(&self) -> BTreeSet<NodeId>;
     /// The highest cluster version that each connected node supports.
-    fn peer_editions(&self) -> BTreeMap<NodeId, u32>;
+    fn peer_cluster_versions(&self) -> BTreeMap<NodeId, u32>;
     /// The cluster version in effect.
-    fn agreed_edition(&self) -> u32;
+    fn agreed_cluster_version(&self) -> u32;
 }
 
 /// An input of [`Reconciler::step`](crate::Reconciler::step).
@@ -81,7 +81,7 @@ pub enum Event {
     /// The response to [`Action::CompareWithLeader`] if the replica can be deleted.
     Redundant(GroupKey),
     /// Raises the cluster version, if possible.
-    CheckEdition,
+    CheckClusterVersion,
     /// An input of the repair machine.
     Repair(RepairEvent),
     /// An input of the placement machine.
@@ -147,7 +147,7 @@ pub enum Action {
     /// Propose these moves to the catalog, in order.
     ProposeMoves(Vec<Move>),
     /// Propose a higher cluster version.
-    RaiseEdition(RaiseEdition),
+    RaiseClusterVersion(RaiseClusterVersion),
 }
 
 /// A group's membership and replication progress, as its leader reports them.

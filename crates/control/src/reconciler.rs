@@ -84,12 +84,12 @@ impl Reconciler {
                 })
             }
             Event::Redundant(key) => Some(vec![Action::RemoveReplica(key)]),
-            Event::CheckEdition => {
+            Event::CheckClusterVersion => {
                 // The first node of a new cluster registers before it raises the version.
                 let registered = self.layout.node(local.node_id());
                 registered
                     .and_then(|_| edition::next(&self.layout, local))
-                    .map(|raise| vec![Action::RaiseEdition(raise)])
+                    .map(|raise| vec![Action::RaiseClusterVersion(raise)])
             }
             Event::Repair(event) => Some(repair::step(event, &self.layout, local)),
             Event::Placer(event) => Some(self.placer.step(event, &self.layout, local)),
@@ -140,7 +140,7 @@ impl Reconciler {
             Action::Step(Event::Repair(RepairEvent::CheckSpace)),
             Action::Publish(Arc::clone(layout)),
             Action::Step(Event::Placer(PlacerEvent::Start)),
-            Action::Step(Event::CheckEdition),
+            Action::Step(Event::CheckClusterVersion),
         ]);
         actions
     }

@@ -76,7 +76,7 @@ pub(crate) fn step(event: RepairEvent, layout: &Layout, local: &dyn LocalState) 
             next_step(layout, key, fault, &members, &progress).unwrap_or_default()
         }
         RepairEvent::Evicted(key) => vec![Action::MarkEvicted(key)],
-        RepairEvent::CheckSpace if local.agreed_edition() < RELOCATION_SINCE => Vec::new(),
+        RepairEvent::CheckSpace if local.agreed_cluster_version() < RELOCATION_SINCE => Vec::new(),
         RepairEvent::CheckSpace => {
             let movable = local
                 .oversized_replicas()

@@ -11,7 +11,7 @@ pub const INSTANCE_ID_BYTES_MAX: usize = 400;
 /// schedule's id, and prepend an entity's name to its key. Request ids, which they derive from this in turn, must
 /// still fit [`NAME_BYTES_MAX`].
 pub const DERIVED_ID_BYTES_MAX: usize = 1_000;
-/// The first edition with [`DERIVED_ID_BYTES_MAX`].
+/// The first cluster version with [`DERIVED_ID_BYTES_MAX`].
 pub const DERIVED_IDS_SINCE: u32 = 5;
 /// Bytes in an orchestration, activity or event name, and in a version.
 pub const NAME_BYTES_MAX: usize = 1_024;

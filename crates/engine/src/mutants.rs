@@ -99,7 +99,7 @@ pub const LEASE_OF_TWO_OWNERS: &str = "lease-of-two-owners";
 /// A partition accepts a different app for its current epoch.
 pub const LEASE_OF_TWO_APPS: &str = "lease-of-two-apps";
 /// A lease event is appended to the feed twice.
-pub const LEASE_TOLD_AGAIN: &str = "lease-told-again";
+pub const LEASE_EVENT_REPEATED: &str = "lease-told-again";
 /// Another program acquires a singleton before it has expired.
 pub const SINGLETON_TAKEN_EARLY: &str = "singleton-taken-early";
 /// An audit event's hash omits its predecessor.
@@ -177,7 +177,7 @@ pub const ALL: &[&str] = &[
     LEASE_EPOCH_FALLS,
     LEASE_OF_TWO_OWNERS,
     LEASE_OF_TWO_APPS,
-    LEASE_TOLD_AGAIN,
+    LEASE_EVENT_REPEATED,
     SINGLETON_TAKEN_EARLY,
     STALE_PROCESS_COMMITS,
     CONFLICT_KEEPS_EARLIER_WRITES,

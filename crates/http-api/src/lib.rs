@@ -143,7 +143,7 @@ impl App {
         const AUDIT_WAIT: Duration = Duration::from_secs(1);
         let (rules, settings) = (operation.rules(), self.node()?.catalog().cached().cluster_settings);
         let recording = self.note(operation, hub, what.to_owned());
-        if settings.needs_approval && rules.approval.applies(settings.edition()) {
+        if settings.needs_approval && rules.approval.applies(settings.cluster_version()) {
             return recording.await;
         }
         match tokio::time::timeout(AUDIT_WAIT, recording).await {

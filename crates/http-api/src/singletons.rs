@@ -87,7 +87,7 @@ async fn hold(
         holder: holder.clone(),
         seconds: new.seconds,
     };
-    app.api.ask(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
+    app.api.submit(path.hub.clone(), path.id.clone(), Command::HoldSingleton(command)).await?;
     // Read back the holder, since a concurrent request may have won.
     match holder_of(&app, &path.hub, &path.id).await.map_err(Problem::after_change)? {
         Some(held) if held.holder == holder => Ok(JsonBody(to_api(name, held))),
@@ -121,7 +121,7 @@ async fn release(
         holder: checked(who.holder, &codes::PARAMETER_INVALID)?,
         seconds: 0,
     };
-    app.api.ask(path.hub, path.id, Command::HoldSingleton(command)).await?;
+    app.api.submit(path.hub, path.id, Command::HoldSingleton(command)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -140,40 +140,40 @@ mod tests {
 
     use super::super::tests::Api;
 
-    async fn ask(api: &Api, method: &str, path: &str, body: Value) -> (u16, Value) {
+    async fn submit(api: &Api, method: &str, path: &str, body: Value) -> (u16, Value) {
         api.call(method, &format!("/api/v1/hubs/orders/singletons/{path}"), body).await
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn holder_gets_the_fencing_token_and_others_get_the_holders_name() {
         let api = Api::start().await;
-        let (status, held) = ask(&api, "POST", "cron", json!({ "holder": "a", "seconds": 600 })).await;
+        let (status, held) = submit(&api, "POST", "cron", json!({ "holder": "a", "seconds": 600 })).await;
         assert_eq!((status, &held["holder"]), (200, &json!("a")));
         assert!(held["number"].as_u64() > Some(0), "{held}");
-        let (status, problem) = ask(&api, "POST", "cron", json!({ "holder": "b", "seconds": 9 })).await;
+        let (status, problem) = submit(&api, "POST", "cron", json!({ "holder": "b", "seconds": 9 })).await;
         assert_eq!((status, &problem["code"]), (409, &json!("OL-2067")));
         assert_eq!(
             problem["detail"],
             format!(r#""a" holds "cron" until {}"#, held["until"].as_str().unwrap())
         );
-        assert_eq!(ask(&api, "GET", "cron", Value::Null).await.1["holder"], "a");
-        assert_eq!(ask(&api, "GET", "free", Value::Null).await.0, 404);
-        assert_eq!(ask(&api, "DELETE", "cron?holder=a", Value::Null).await.0, 204);
+        assert_eq!(submit(&api, "GET", "cron", Value::Null).await.1["holder"], "a");
+        assert_eq!(submit(&api, "GET", "free", Value::Null).await.0, 404);
+        assert_eq!(submit(&api, "DELETE", "cron?holder=a", Value::Null).await.0, 204);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn integer_may_have_a_decimal_point() {
         let api = Api::start().await;
-        assert_eq!(ask(&api, "POST", "cron", json!({ "holder": "a", "seconds": 30.0 })).await.0, 200);
-        assert_eq!(ask(&api, "POST", "cron", json!({ "holder": "a", "seconds": 30.5 })).await.0, 422);
+        assert_eq!(submit(&api, "POST", "cron", json!({ "holder": "a", "seconds": 30.0 })).await.0, 200);
+        assert_eq!(submit(&api, "POST", "cron", json!({ "holder": "a", "seconds": 30.5 })).await.0, 422);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn hold_requires_a_holder_name_and_a_bounded_duration() {
         let api = Api::start().await;
         for wrong in [json!({ "holder": "", "seconds": 9 }), json!({ "holder": "a", "seconds": 0 })] {
-            assert_eq!(ask(&api, "POST", "cron", wrong).await.0, 422);
+            assert_eq!(submit(&api, "POST", "cron", wrong).await.0, 422);
         }
-        assert_eq!(ask(&api, "DELETE", "cron?holder=", Value::Null).await.0, 400);
+        assert_eq!(submit(&api, "DELETE", "cron?holder=", Value::Null).await.0, 400);
     }
 }

@@ -150,8 +150,8 @@ impl Node {
         // (`cluster::reconciler`).
         if !node.is_one_of_several() {
             let layout = node.layout().await.map_err(StartError::Catalog)?;
-            node.gateway().agreed().raise_to(layout.cluster_settings.edition());
-            node.raise_edition(&layout).await;
+            node.gateway().agreed().raise_to(layout.cluster_settings.cluster_version());
+            node.raise_cluster_version(&layout).await;
             node.catalog.publish(&Arc::new(layout), None);
             node.open_hubs().await?;
             node.ready.send_replace(true);

@@ -24,8 +24,14 @@ impl<Q: 'static, A: Send + 'static> Survey<Q, A> {
     }
 
     /// Asks another node. `None` if it is late, or if the cluster version does not allow the call yet.
-    pub(super) async fn ask(&self, gateway: &Gateway, to: NodeId, query: &Q, within: Duration) -> Option<A> {
-        if gateway.agreed().edition() < FOLLOW_WORKERS_SINCE {
+    pub(super) async fn submit(
+        &self,
+        gateway: &Gateway,
+        to: NodeId,
+        query: &Q,
+        within: Duration,
+    ) -> Option<A> {
+        if gateway.agreed().cluster_version() < FOLLOW_WORKERS_SINCE {
             return None;
         }
         self.call.call(gateway, to, query, within).await
@@ -39,7 +45,8 @@ impl<Q: 'static, A: Send + 'static> Survey<Q, A> {
         within: Duration,
     ) -> BTreeMap<NodeId, Option<A>> {
         let others = node.peer_handler.connected().into_iter();
-        let calls = others.map(|to| async move { (to, self.ask(node.gateway(), to, query, within).await) });
+        let calls =
+            others.map(|to| async move { (to, self.submit(node.gateway(), to, query, within).await) });
         let mut answers = BTreeMap::from_iter(join_all(calls).await);
         answers.insert(node.gateway().me(), Some((self.answer)(node, query)));
         answers

@@ -34,7 +34,7 @@ pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
         return;
     }
     JobSpec::on_leader("bootstrap backup")
-        .when(|layout| is_unlocked(layout) && layout.cluster_settings.edition() >= BACKUP_SINCE)
+        .when(|layout| is_unlocked(layout) && layout.cluster_settings.cluster_version() >= BACKUP_SINCE)
         .retry(RetryPolicy::new(RETRY_DELAY, RETRY_DELAY_MAX))
         .spawn(node, tasks, stores, EnableBackup);
     JobSpec::on_leader("bootstrap cleanup")

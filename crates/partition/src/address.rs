@@ -194,7 +194,7 @@ impl Address {
     }
 
     /// Submits a command whose caller awaits the reply.
-    pub fn ask(&self, request: Box<Request>, waiting: Waiting<Outcome>) {
+    pub fn submit(&self, request: Box<Request>, waiting: Waiting<Outcome>) {
         self.runner_handle.post(Delivery::Ask { slot: self.slot, request, waiting });
     }
 

@@ -49,7 +49,7 @@ fn needs_own_entry(action: &Action) -> bool {
 
 /// A kind of result that can share an entry.
 trait Joinable: Sized {
-    /// The first edition that understands the joined command.
+    /// The first cluster version that understands the joined command.
     const SINCE: u32;
 
     fn alone(self) -> Command;
@@ -145,7 +145,7 @@ impl Partition {
             return Ok(());
         }
         let is_known =
-            self.tuning.agreed.edition() >= T::SINCE || mutants::active("joined-before-all-know-it");
+            self.tuning.agreed.cluster_version() >= T::SINCE || mutants::active("joined-before-all-know-it");
         if is_known && results.len() > 1 {
             return self.propose_for(Request::Partition(T::joined(results)), &tickets, now, outputs);
         }

@@ -78,7 +78,7 @@ impl Machine {
         match request {
             Request::Partition(command) => Entry::Partition(partition::command::Entry {
                 at: at.into(),
-                edition: cluster_version,
+                cluster_version,
                 command: Some(command),
             }),
             Request::Catalog(command) => {

@@ -18,11 +18,11 @@ use super::messages::{Outcome, Outputs, Perform, Request, Settled, Ticket, Unava
 use super::mutants;
 use crate::dispatch::{Ended, Work};
 
-/// The first edition in which a purge may have a filter.
+/// The first cluster version in which a purge may have a filter.
 pub const PURGE_FILTER_SINCE: u32 = 3;
-/// The first edition in which a signal keeps its trace context.
+/// The first cluster version in which a signal keeps its trace context.
 const SIGNAL_TRACE_SINCE: u32 = 4;
-/// The first edition in which a lock request is ordered after its orchestration's earlier messages.
+/// The first cluster version in which a lock request is ordered after its orchestration's earlier messages.
 const LOCK_WAY_SINCE: u32 = 4;
 
 impl Partition {
@@ -33,10 +33,12 @@ impl Partition {
         now: Timestamp,
         outputs: &mut Outputs,
     ) -> Result<(), Halt> {
-        if self.tuning.agreed.edition() < SIGNAL_TRACE_SINCE {
+        if self.tuning.agreed.cluster_version() < SIGNAL_TRACE_SINCE {
             drop_signal_traces(&mut request);
         }
-        if self.tuning.agreed.edition() >= LOCK_WAY_SINCE && !mutants::active("lock-request-overtakes") {
+        if self.tuning.agreed.cluster_version() >= LOCK_WAY_SINCE
+            && !mutants::active("lock-request-overtakes")
+        {
             choose_lock_way(&mut request);
         }
         if let Request::Partition(Command::CompleteEntityBatch(result)) = &mut request {
@@ -65,7 +67,7 @@ impl Partition {
                 // An older node would ignore the filter and purge too much. A requester that
                 // filters by age already knows that there is no such node, even if this replica
                 // does not.
-                let is_early = self.tuning.agreed.edition() < PURGE_FILTER_SINCE;
+                let is_early = self.tuning.agreed.cluster_version() < PURGE_FILTER_SINCE;
                 purge.only.take_if(|only| is_early && only.ended_for_seconds == 0);
                 self.propose(Request::Partition(Command::Purge(purge)), ticket, now, outputs)
             }
@@ -109,7 +111,7 @@ impl Partition {
             return Ok(());
         }
         let at = self.last_at.max(now);
-        let entry = self.machine.entry(at, self.tuning.agreed.edition(), request);
+        let entry = self.machine.entry(at, self.tuning.agreed.cluster_version(), request);
         let data = entry.encode();
         if data.len() > limits::ENTRY_BYTES_MAX {
             let why = Unavailable::TooLarge { bytes: data.len(), bytes_max: limits::ENTRY_BYTES_MAX };

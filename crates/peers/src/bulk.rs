@@ -59,12 +59,12 @@ impl Bulk {
 /// Runs many small queries in concurrent batches. Returns the results in order, or the first error.
 pub async fn each<T, A, E, Asked: Future<Output = Result<A, E>>>(
     items: impl IntoIterator<Item = T>,
-    ask: impl Fn(T) -> Asked,
+    submit: impl Fn(T) -> Asked,
 ) -> Result<Vec<A>, E> {
     let (mut items, mut answers) = (items.into_iter(), Vec::new());
     loop {
         // Each runs to completion even if another fails, because it may have several steps.
-        let some = join_all(items.by_ref().take(TOGETHER_MAX).map(&ask)).await;
+        let some = join_all(items.by_ref().take(TOGETHER_MAX).map(&submit)).await;
         if some.is_empty() {
             return Ok(answers);
         }

@@ -27,12 +27,12 @@ impl Default for Downloads {
 impl Downloads {
     /// Runs a query, and repeats it with a reservation if the result is large. Returns `Overloaded` if none is
     /// available within the hold time.
-    pub async fn ask<Asking: Future<Output = Result<QueryResult, Unavailable>>>(
+    pub async fn submit<Asking: Future<Output = Result<QueryResult, Unavailable>>>(
         &self,
         query: Query,
-        ask: impl Fn(Query) -> Asking,
+        submit: impl Fn(Query) -> Asking,
     ) -> Result<QueryResult, Unavailable> {
-        let bytes = match ask(query.clone().within(PAYLOAD_BYTES_MIN)).await {
+        let bytes = match submit(query.clone().within(PAYLOAD_BYTES_MIN)).await {
             Err(Unavailable::TooLarge { bytes, .. }) => u32::try_from(bytes).unwrap_or(u32::MAX),
             outcome => return outcome,
         };
@@ -41,7 +41,7 @@ impl Downloads {
             let permit = tokio::time::timeout_at(hold::until(), self.0.acquire_many(bytes.min(BYTES_MAX)));
             let _permit = permit.await.map_err(|_| Unavailable::Overloaded)?;
             // No size limit this time, or a growing history would never fit.
-            hold::briefly(ask(query)).await
+            hold::briefly(submit(query)).await
         })
         .await
     }
@@ -68,13 +68,13 @@ mod tests {
             coming.set(coming.get() + 1);
             pending().await
         };
-        let mut reads: Vec<_> = (0..9).map(|_| Box::pin(downloads.ask(ASKED, large))).collect();
+        let mut reads: Vec<_> = (0..9).map(|_| Box::pin(downloads.submit(ASKED, large))).collect();
         for expected in [2, 3, 4] {
             assert!(reads.iter_mut().all(|read| read.now_or_never().is_none()));
             assert_eq!(coming.get(), expected, "two at once, and another for each cancelled one");
             drop(reads.remove(0));
         }
-        let short = downloads.ask(ASKED, |_| ready(Ok(QueryResult::Instance(None))));
+        let short = downloads.submit(ASKED, |_| ready(Ok(QueryResult::Instance(None))));
         assert!(matches!(short.now_or_never(), Some(Ok(_))));
     }
 }

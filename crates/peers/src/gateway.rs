@@ -252,7 +252,7 @@ impl Gateway {
         drop(served);
         for dispatch in hubs.iter().map(|hub| hub.dispatch()).filter(|dispatch| !dispatch.is_closed()) {
             let Some((node, usage)) = dispatch.quota_request() else { continue };
-            if self.agreed().edition() >= LIMITS_SINCE {
+            if self.agreed().cluster_version() >= LIMITS_SINCE {
                 self.send(node, Kind::QuotaRequest(usage));
             } else {
                 // No limits exist yet, and each node isolates its own crash suspects.
@@ -294,7 +294,7 @@ impl Gateway {
         for (to, hand_out) in limiter.into_iter().flat_map(|limiter| limiter.queued_behind(token)) {
             if to == self.me {
                 dispatch.queue_advanced(hand_out);
-            } else if self.agreed().edition() >= LIMITS_SINCE {
+            } else if self.agreed().cluster_version() >= LIMITS_SINCE {
                 self.send(to, Kind::QueueAdvanced(QueueAdvanced { hub: token.hub.0, hand_out: hand_out.0 }));
             }
         }
@@ -348,7 +348,7 @@ impl Gateway {
         let recipients = self.routing.begins(key, rank, address.clone());
         self.registry.led_by(key, (rank, self.me));
         let announcement = leads(key, rank, false);
-        let awaits_reports = !self.is_alone() && self.agreed().edition() >= RETENTION_SINCE;
+        let awaits_reports = !self.is_alone() && self.agreed().cluster_version() >= RETENTION_SINCE;
         if awaits_reports {
             let nodes = recipients.iter().copied().chain([self.me]).collect();
             self.with_hub(announcement.hub, |hub| hub.dispatch().begin_takeover(&announcement, nodes));
@@ -396,10 +396,10 @@ impl Gateway {
         Some(Target { route, admission: hub.admission.clone(), dispatch })
     }
 
-    /// Records a frame's edition. Until it is persisted, rejects frames that could reach the WAL or the tables.
+    /// Records a frame's cluster version. Until it is persisted, rejects frames that could reach the WAL or the tables.
     fn can_keep(&self, frame: &Frame) -> bool {
         self.agreed().raise_to(frame.agreed);
-        frame.agreed <= self.agreed().edition()
+        frame.agreed <= self.agreed().cluster_version()
             || !matches!(frame.kind, Some(Kind::Raft(_) | Kind::Rows(_) | Kind::Call(_) | Kind::NodeCall(_)))
     }
 
@@ -451,7 +451,7 @@ impl Gateway {
             Some((dispatch.clone(), token))
         });
         let waiting = Waiting::elsewhere(admitted, Box::new(Caller::new(&self.post, from, call, answers)));
-        address.ask(Box::new(request), waiting);
+        address.submit(Box::new(request), waiting);
         Ok(())
     }
 

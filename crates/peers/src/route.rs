@@ -71,7 +71,7 @@ impl PartitionRequest for Request {
     const LOST: Unavailable = Unavailable::Unknown;
 
     fn post(self: Box<Self>, address: &Address, waiting: Waiting<Outcome>) {
-        address.ask(self, waiting);
+        address.submit(self, waiting);
     }
 
     fn put(&self, call: &mut frame::Call) {
@@ -275,26 +275,26 @@ impl Route {
     }
 
     /// Sends a command or query to the leader, and returns once the outcome is committed.
-    pub fn ask<A: PartitionRequest>(
+    pub fn submit<A: PartitionRequest>(
         &self,
         admission: &Admission,
         request: A,
         answered: Option<Answered<'_>>,
     ) -> impl Future<Output = Result<A::Response, Unavailable>> + Send {
         // It is posted in a box anyway, and boxing early keeps the waiting futures small.
-        self.ask_boxed(admission, Box::new(request), answered)
+        self.submit_boxed(admission, Box::new(request), answered)
     }
 
-    /// Like [`Self::ask`], with the query's own result type.
+    /// Like [`Self::submit`], with the query's own result type.
     pub async fn query<Q: TypedQuery>(
         &self,
         admission: &Admission,
         query: Q,
     ) -> Result<Q::Output, Unavailable> {
-        Q::output(self.ask::<Query>(admission, query.into(), None).await)
+        Q::output(self.submit::<Query>(admission, query.into(), None).await)
     }
 
-    async fn ask_boxed<A: PartitionRequest>(
+    async fn submit_boxed<A: PartitionRequest>(
         &self,
         admission: &Admission,
         mut request: Box<A>,
@@ -328,7 +328,7 @@ impl Route {
     }
 
     /// Sends worker results, one for each token. A local leader gets them as one message. Otherwise, and after
-    /// a leader change, each is routed as by [`Self::ask`].
+    /// a leader change, each is routed as by [`Self::submit`].
     pub async fn ask_all(
         &self,
         admission: &Admission,
@@ -386,7 +386,7 @@ impl Route {
         mut unknown: bool,
     ) -> Result<A::Response, Unavailable> {
         let held_until = attempt.held_until;
-        let attempt = self.ask_until(attempt, &mut unknown);
+        let attempt = self.poll_json(attempt, &mut unknown);
         match tokio::time::timeout_at(held_until, attempt).await.unwrap_or(Err(Unavailable::NotLeading)) {
             // The last leader has changed nothing, but one before it may have.
             Err(_) if unknown => Err(A::LOST),
@@ -439,7 +439,7 @@ impl Route {
     }
 
     /// Retries until there is a reply. `unknown` is set while an attempt may have been applied.
-    async fn ask_until<A: PartitionRequest>(
+    async fn poll_json<A: PartitionRequest>(
         &self,
         mut attempt: InFlightRequest<'_, A>,
         unknown: &mut bool,

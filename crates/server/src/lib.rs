@@ -368,11 +368,11 @@ impl Listening {
         let mut listening = Self::default();
         for address in &config.grpc.listen {
             let socket = bind(*address, "grpc.listen").await?;
-            listening.grpc.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
+            listening.grpc.push(Listener { socket, is_guarded: config.requires_credentials(address) });
         }
         for address in &config.grpc.listen_if_free {
             if let Some(socket) = bind_if_free(*address, "grpc.listen_if_free").await {
-                listening.grpc.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
+                listening.grpc.push(Listener { socket, is_guarded: config.requires_credentials(address) });
             }
         }
         for address in &config.guarded.grpc {
@@ -381,7 +381,7 @@ impl Listening {
         }
         for address in &config.http.listen {
             let socket = bind(*address, "http.listen").await?;
-            listening.http.push(Listener { socket, is_guarded: config.asks_for_proof(address) });
+            listening.http.push(Listener { socket, is_guarded: config.requires_credentials(address) });
         }
         for address in &config.guarded.http {
             let socket = bind(*address, "http.listen_tls").await?;

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use engine::catalog::{Command, EDITION_OLDEST, RegisterNode, Reply};
+use engine::catalog::{CLUSTER_VERSION_OLDEST, Command, RegisterNode, Reply};
 use engine::id::NodeId;
 use ingress::bind::bind;
 use node::catalog::CatalogWatch;
@@ -288,10 +288,10 @@ impl NodeAdmitter for Admitting {
         Box::pin(async move {
             let refused = |why: String| Refusal::new(&codes::JOIN_REFUSED, why);
             let oldest = self.0.gateway().agreed().oldest();
-            if request.edition.max(EDITION_OLDEST) < oldest {
+            if request.cluster_version.max(CLUSTER_VERSION_OLDEST) < oldest {
                 let text = format!(
                     "it uses protocol version {}, but the cluster requires at least {oldest}",
-                    request.edition
+                    request.cluster_version
                 );
                 return Err(Refusal::new(&codes::PEER_VERSION, text));
             }
@@ -363,7 +363,7 @@ mod tests {
         let admitting = Admitting(Arc::clone(&first.node));
         let RegisterNode { name, address, .. } = about(NodeId(2));
         let request = AdmissionRequest {
-            edition: engine::catalog::EDITION,
+            cluster_version: engine::catalog::CLUSTER_VERSION,
             name: name.clone(),
             address,
             fault_domain: String::new(),

@@ -469,7 +469,7 @@ async fn unreadable_log_entry_stops_only_its_partition() {
     });
     let activity = ActivityKey { instance: lost.as_str().into(), ..ActivityKey::default() };
     let outcome = CompleteActivity { activity, failure: Some(deep), ..CompleteActivity::default() };
-    hub.ask(&lost, Command::CompleteActivity(outcome)).await.expect("it is in the log");
+    hub.submit(&lost, Command::CompleteActivity(outcome)).await.expect("it is in the log");
     disk.restart(platform::fault::Restart::ProcessKilled);
     drop(hub);
     drop(server.stop().await);
@@ -479,14 +479,14 @@ async fn unreadable_log_entry_stops_only_its_partition() {
     server.stop().await.expect("it stops");
 }
 
-async fn ask(
+async fn submit(
     server: &Server,
     number: u32,
     command: impl FnOnce(String) -> Command,
 ) -> Result<Reply, Unavailable> {
     let id = InstanceId::parse(&format!("order-{number}")).expect("an id");
     let hub = server.node().hub("default").await.expect("it is open");
-    hub.ask(&id, command(id.as_str().to_owned())).await
+    hub.submit(&id, command(id.as_str().to_owned())).await
 }
 
 fn order(instance: String) -> Command {
@@ -501,9 +501,9 @@ fn order(instance: String) -> Command {
 
 async fn end_and_purge(server: &Server, number: u32) {
     let end = |instance| Command::Terminate(Terminate { instance, ..Terminate::default() });
-    assert_eq!(ask(server, number, end).await, Ok(Reply::Done));
+    assert_eq!(submit(server, number, end).await, Ok(Reply::Done));
     let purge = |instance| Command::Purge(Purge { instance, ..Purge::default() });
-    let purged = ask(server, number, purge).await;
+    let purged = submit(server, number, purge).await;
     assert!(matches!(purged, Ok(Reply::Purged { .. })), "order {number}: {purged:?}");
 }
 
@@ -512,7 +512,7 @@ async fn a_disk_full_of_old_instances_can_be_purged() {
     let disk = platform::fault::SimDisk::new(1);
     let server = start_on(disk.clone(), &[]).await;
     for number in 0..60 {
-        ask(&server, number, order).await.expect("there is room");
+        submit(&server, number, order).await.expect("there is room");
     }
     for number in 0..30 {
         end_and_purge(&server, number).await;
@@ -524,13 +524,13 @@ async fn a_disk_full_of_old_instances_can_be_purged() {
     let used = (1 << 30) - disk.free_bytes("/".as_ref()).expect("a working disk");
     // Less than a log file and four checkpoints, of 1 MiB each.
     disk.set_capacity(Some(used + (9 << 19)));
-    assert_eq!(ask(&server, 60, order).await, Err(Unavailable::DiskFull));
+    assert_eq!(submit(&server, 60, order).await, Err(Unavailable::DiskFull));
     assert_eq!(scrape(&server).await["outlast_disk_full"], 1.0);
     for number in 30..60 {
         end_and_purge(&server, number).await;
     }
     disk.set_capacity(None);
-    ask(&server, 60, order).await.expect("space is free again");
+    submit(&server, 60, order).await.expect("space is free again");
     assert_eq!(scrape(&server).await["outlast_disk_full"], 0.0);
     server.stop().await.expect("it stops");
 }
@@ -602,7 +602,7 @@ async fn hub_deleted_on_a_full_disk_is_closed_once_space_is_free() {
     let id = InstanceId::parse("nobody").expect("an id");
     let filler =
         Terminate { instance: id.to_string(), output: Some("x".repeat(100_000)), ..Terminate::default() };
-    while hub.ask(&id, Command::Terminate(filler.clone())).await.is_ok() {}
+    while hub.submit(&id, Command::Terminate(filler.clone())).await.is_ok() {}
     let deleted = node.delete_hub("default", "ann").await;
     assert!(matches!(deleted, Err(node::HubError::Unavailable(Unavailable::Unknown))), "{deleted:?}");
     let mut changes = node.hub_changes();

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use engine::catalog::{
-    self, Command, CreateHub, Entry, Lease, LeaseCause, LeasePolicy, MoveLease, MoveReason, RaiseEdition,
-    SetLeasePolicy,
+    self, Command, CreateHub, Entry, Lease, LeaseCause, LeasePolicy, MoveLease, MoveReason,
+    RaiseClusterVersion, SetLeasePolicy,
 };
 use engine::id::{HubId, LogId};
 use engine::rows::WorkingSet;
@@ -89,7 +89,10 @@ impl Run {
             marks: Marks::default(),
             trace: Trace::new(keep_trace),
         };
-        run.apply(Command::RaiseEdition(RaiseEdition { to: catalog::EDITION, nodes: Vec::new() }));
+        run.apply(Command::RaiseClusterVersion(RaiseClusterVersion {
+            to: catalog::CLUSTER_VERSION,
+            nodes: Vec::new(),
+        }));
         run.apply(Command::CreateHub(CreateHub {
             name: "orders".to_owned(),
             partitions: 1,

@@ -10,7 +10,7 @@ use control::upgrade::{self, Controller, Observation, Process, Request, Verdict}
 use engine::catalog::upgrade::{
     BeginUpgrade, Member, Phase, Policy, Progress, RaiseUnlessHeld, UpdateUpgrade, Upgrade, upgrades,
 };
-use engine::catalog::{self, Command, EDITION, Entry, RaiseEdition};
+use engine::catalog::{self, CLUSTER_VERSION, Command, Entry, RaiseClusterVersion};
 use engine::id::{LogId, NodeId};
 use engine::partition::command::Moment;
 use engine::rows::WorkingSet;
@@ -134,7 +134,10 @@ impl Run {
     }
 
     fn play(&mut self) -> Result<(), Violation> {
-        self.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
+        self.apply(Command::RaiseClusterVersion(RaiseClusterVersion {
+            to: CLUSTER_VERSION,
+            nodes: Vec::new(),
+        }));
         let policy =
             Policy { observe_ms: 3_000, timeout_ms: 60_000, unhealthy_ms: 25_000, ..Policy::default() };
         let upgrade =
@@ -326,9 +329,10 @@ impl Run {
         if self.hosts.iter().any(|it| it.version == OLD) {
             return Ok(());
         }
-        let raise = RaiseEdition { to: EDITION + 1, nodes: Vec::new() };
+        let raise = RaiseClusterVersion { to: CLUSTER_VERSION + 1, nodes: Vec::new() };
         self.apply(Command::RaiseUnlessHeld(RaiseUnlessHeld { raise, checked: 0 }));
-        let is_raised = in_memory(&mut self.rows, |rows| catalog::cluster_settings(rows)).edition() > EDITION;
+        let is_raised = in_memory(&mut self.rows, |rows| catalog::cluster_settings(rows)).cluster_version()
+            > CLUSTER_VERSION;
         require(is_raised == self.is_finalized, "RollbackUntilFinalized", || {
             format!("raised: {is_raised}, finalized: {}", self.is_finalized)
         })

@@ -33,7 +33,7 @@ pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
     }
     want_all(world)?;
     // All at once: the leader has sent them before it learns that the witness is full.
-    (0..REQUESTS).for_each(|_| ask(world));
+    (0..REQUESTS).for_each(|_| submit(world));
     world.run(world.now + EVERY, |_| false)?;
     let has_room = keep_asking(world, has_capacity)?;
     let Some(leader) = world.leader(PARTITION).filter(|_| has_room) else { return Ok(()) };
@@ -55,7 +55,7 @@ pub(crate) fn outlast_a_voter(world: &mut World) -> Result<(), Violation> {
 
 fn restart_while_full(world: &mut World) -> Result<(), Violation> {
     // Use up its reserve too.
-    (0..REQUESTS).for_each(|_| ask(world));
+    (0..REQUESTS).for_each(|_| submit(world));
     world.run(world.now + REQUESTS * EVERY, |_| false)?;
     world.kill_for(WITNESS, Restart::ProcessKilled, EVERY);
     world.run(world.now + CHANGED_WITHIN, |_| false)?;
@@ -86,14 +86,14 @@ fn keep_asking(world: &mut World, done: impl Fn(&World) -> bool) -> Result<bool,
         if done(world) {
             return Ok(true);
         }
-        ask(world);
+        submit(world);
         world.run(world.now + EVERY, |_| false)?;
     }
     Ok(false)
 }
 
 /// Raises an event that no instance awaits, which writes one entry and has no other effect.
-fn ask(world: &mut World) {
+fn submit(world: &mut World) {
     let Some(leader) = world.leader(PARTITION) else { return };
     let instance = name_in("nobody", PARTITION, world.setup.partitions);
     let event = RaiseEvent { instance, name: "in vain ".repeat(8), ..RaiseEvent::default() };

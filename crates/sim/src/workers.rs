@@ -166,7 +166,9 @@ impl World {
 
     /// In some runs, a share of the workers has incompatible code until the faults end.
     fn has_bad_release(&self) -> bool {
-        self.setup.seed % 24 == 15 && !self.healed && self.setup.first_edition().edition() >= HOLDING_SINCE
+        self.setup.seed % 24 == 15
+            && !self.healed
+            && self.setup.first_cluster_version().cluster_version() >= HOLDING_SINCE
     }
 
     fn reach_what_is_in(&mut self, events: &[HistoryEvent]) {

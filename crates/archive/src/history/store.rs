@@ -136,7 +136,7 @@ impl History {
     /// Writes the records that the store lacks. Returns `false` if another record has taken one of their numbers.
     pub async fn save(&mut self, bucket: &Bucket) -> Result<bool, Error> {
         // An owner must be able to read the record of a successor with a later cluster version.
-        let bucket = Bucket { edition: BACKUP_SINCE, ..bucket.clone() };
+        let bucket = Bucket { cluster_version: BACKUP_SINCE, ..bucket.clone() };
         for record in &self.records {
             if record.number > self.stored {
                 let path = path(&self.hub, &self.id, record.number);

@@ -28,7 +28,7 @@ pub async fn pending_request(bucket: &Bucket, cluster: &str) -> Result<Option<By
 impl LinkStore {
     /// Objects get the first cluster version with links, so that an owner can read those of an upgraded standby.
     pub fn new(bucket: Bucket, hub: &str) -> Self {
-        Self { bucket: Bucket { edition: BACKUP_SINCE, ..bucket }, hub: hub.to_owned() }
+        Self { bucket: Bucket { cluster_version: BACKUP_SINCE, ..bucket }, hub: hub.to_owned() }
     }
 
     fn path(&self, name: &str) -> String {

@@ -69,7 +69,7 @@ impl<'a> Entries<'a> {
             self.fetched.pop_front().ok_or_else(|| Error::Missing(path(self.index)))?;
         let entry = (!data.is_empty()).then(|| Entry::decode(data)).transpose();
         let entry = entry.map_err(|why| Error::corrupt(&path(first), why))?;
-        if entry.as_ref().is_some_and(|entry| entry.edition > engine::catalog::EDITION) {
+        if entry.as_ref().is_some_and(|entry| entry.cluster_version > engine::catalog::CLUSTER_VERSION) {
             return Err(Error::Newer(path(first)));
         }
         Ok(Some((LogId { term, index: self.index }, entry)))

@@ -81,7 +81,7 @@ impl Tail {
             }
             let entry = (!data.is_empty()).then(|| Entry::decode(data)).transpose();
             let entry = entry.map_err(|why| Error::corrupt(&path, why))?;
-            if entry.as_ref().is_some_and(|entry| entry.edition > archive.bucket.edition) {
+            if entry.as_ref().is_some_and(|entry| entry.cluster_version > archive.bucket.cluster_version) {
                 return Err(Error::Newer(path));
             }
             let index = self.index() + 1;

@@ -103,7 +103,7 @@ impl StagedTable {
             return Err(Error::Inconsistent(format!("Raft term {} is too high for a new lineage", id.term)));
         }
         let (at, command) = (self.view(view::meta)?.at.into(), Some(operation.into()));
-        self.replay(id, Some(&Entry { at, edition: BACKUP_SINCE, command }))?;
+        self.replay(id, Some(&Entry { at, cluster_version: BACKUP_SINCE, command }))?;
         if !mutants::active("adoption-not-stored") {
             self.checkpoint()?;
         }

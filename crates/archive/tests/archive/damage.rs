@@ -3,7 +3,7 @@
 use archive::objects::Segment;
 use archive::stage::salvage::{committed_end, intact_end};
 use archive::{Error, frame};
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use engine::partition::command::{Command, Entry, ReceiveMessages};
 use prost::Message;
 
@@ -56,7 +56,7 @@ fn a_truncated_altered_or_moved_object_is_corrupt() {
 
 #[test]
 fn a_newer_format_or_edition_is_not_mistaken_for_damage() {
-    for (offset, version) in [(32, 2), (36, EDITION + 1)] {
+    for (offset, version) in [(32, 2), (36, CLUSTER_VERSION + 1)] {
         let raise = |objects: &mut Objects, path: &str| {
             edit(objects, path, |bytes| {
                 bytes[offset..offset + 4].copy_from_slice(&version.to_be_bytes());
@@ -79,10 +79,13 @@ fn replay_refuses_a_newer_or_different_entry_in_an_intact_object() {
         let mut entry = Entry::decode(segment.entries[0].data.clone()).unwrap();
         change(&mut entry);
         segment.entries[0].data = entry.encode_to_vec().into();
-        store.objects().insert(path.clone(), frame::seal(&path, EDITION, &segment.encode_to_vec()));
+        store.objects().insert(path.clone(), frame::seal(&path, CLUSTER_VERSION, &segment.encode_to_vec()));
         store.restore(None)
     };
-    assert_eq!(restore_with(|entry| entry.edition = EDITION + 1), Err(Error::Newer(path.clone())));
+    assert_eq!(
+        restore_with(|entry| entry.cluster_version = CLUSTER_VERSION + 1),
+        Err(Error::Newer(path.clone()))
+    );
     assert!(matches!(restore_with(|entry| entry.command = None), Err(Error::Inconsistent(_))));
 }
 

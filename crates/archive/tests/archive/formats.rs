@@ -13,7 +13,7 @@ use engine::catalog::backup::{
     BACKUP_SINCE, BackupConfig, CutPoint, Founding, Origin, RestoreJob, RestoreStep, SetBackup, Transferred,
     UpdateRestore,
 };
-use engine::catalog::{self, CreateHub, RaiseEdition};
+use engine::catalog::{self, CreateHub, RaiseClusterVersion};
 use engine::id::LogId;
 use engine::partition::command::{AcknowledgeMessages, Command, Entry, RaiseEpoch, ReceiveMessages};
 use engine::partition::maintenance::{AdoptLineage, ArchiveProgress, Barrier, Maintain, Operation};
@@ -168,8 +168,11 @@ fn maintenance_entries_and_their_rows_keep_their_bytes() {
         Operation::Thaw("manual".into()).into(),
         Operation::Adopt(adopted()).into(),
     ];
-    let entries =
-        commands.map(|command| Entry { at: time(20).into(), edition: BACKUP_SINCE, command: Some(command) });
+    let entries = commands.map(|command| Entry {
+        at: time(20).into(),
+        cluster_version: BACKUP_SINCE,
+        command: Some(command),
+    });
     check_log("partition.txt", entries, |rows, id, entry| {
         in_memory(rows, |rows| engine::partition::try_apply(rows, id, entry));
     });
@@ -193,7 +196,7 @@ fn catalog_entries_and_their_rows_keep_their_bytes() {
     }));
     let update = |id, attempt, step| UpdateRestore { id, attempt, step: Some(step) }.into();
     let commands = [
-        Command::RaiseEdition(RaiseEdition { to: BACKUP_SINCE, nodes: Vec::new() }),
+        Command::RaiseClusterVersion(RaiseClusterVersion { to: BACKUP_SINCE, nodes: Vec::new() }),
         Command::CreateHub(hub),
         Command::SetBackup(set_backup("orders")),
         Command::SetBackup(set_backup("")),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use archive::objects::{Descriptor, Head, Manifest, Page, Segment};
 use archive::{Error, frame, retention};
 use bytes::Bytes;
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use engine::partition::command::Moment;
 use platform::fault::SimEntropy;
 use prost::Message;
@@ -97,7 +97,7 @@ impl Mutator {
 fn reseal<M: Message + Default>(path: &str, bytes: &[u8], change: impl FnOnce(&mut M)) -> Bytes {
     let mut object = frame::open(path, bytes).unwrap();
     change(&mut object);
-    frame::seal(path, EDITION, &object.encode_to_vec())
+    frame::seal(path, CLUSTER_VERSION, &object.encode_to_vec())
 }
 
 fn seeds() -> std::ops::Range<u64> {
@@ -151,7 +151,7 @@ fn changed_fields_under_a_valid_hash_never_restore_a_wrong_state() {
         "snapshots" => reseal(path, bytes, |it| mutator.manifest(it)),
         "archives" => reseal(path, bytes, |it| mutator.descriptor(it)),
         _ if path.ends_with("head") => reseal(path, bytes, |it| *it = mutator.head()),
-        _ => frame::seal(path, EDITION, &mutator.bytes(&[])),
+        _ => frame::seal(path, CLUSTER_VERSION, &mutator.bytes(&[])),
     });
 }
 

@@ -148,7 +148,7 @@ fn the_catalog_of_a_time_survives_damage_pruning_and_a_recovery() {
 fn an_owner_reads_the_claim_and_the_record_of_a_later_release() {
     let store = released();
     let (mut archive, _) = wait(store.bucket().open("c1")).unwrap();
-    archive.bucket.edition = engine::catalog::EDITION + 1;
+    archive.bucket.cluster_version = engine::catalog::CLUSTER_VERSION + 1;
     wait(archive.supersede(&Claim { by: "later".to_owned(), at: time(50).into() })).unwrap();
     assert!(wait(load(&store, "a1").save(&archive.bucket)).unwrap());
     assert_eq!(load(&store, "a1").claim.unwrap().by, "later");

@@ -68,7 +68,7 @@ fn an_older_standby_stops_before_a_newer_entry() {
     let (_store, [mut first, _]) = hub();
     let mut standby = open(&first.archive, &disk());
     assert_eq!(finish(&mut standby).0, Ok(()));
-    standby.archive.bucket.edition -= 1;
+    standby.archive.bucket.cluster_version -= 1;
     first.work(20).upload();
     let (outcome, cut) = finish(&mut standby);
     assert!(matches!(outcome, Err(Error::Newer(_))), "{outcome:?}");

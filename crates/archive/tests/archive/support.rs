@@ -52,7 +52,7 @@ impl MemoryStore {
     }
 
     pub(crate) fn bucket(self: &Arc<Self>) -> Bucket {
-        Bucket { store: self.clone(), edition: BACKUP_SINCE }
+        Bucket { store: self.clone(), cluster_version: BACKUP_SINCE }
     }
 
     /// Stages the cut at a second, or the newest. Returns each partition's log index and state digest.
@@ -156,7 +156,7 @@ impl Leader {
     }
 
     pub(crate) fn commit(&mut self, second: i64, command: Command) -> &mut Self {
-        let entry = Entry { at: time(second).into(), edition: BACKUP_SINCE, command: Some(command) };
+        let entry = Entry { at: time(second).into(), cluster_version: BACKUP_SINCE, command: Some(command) };
         let id = LogId { term: 1, index: self.state().0 + 1 };
         in_memory(&mut self.rows, |rows| engine::partition::try_apply(rows, id, &entry));
         self.pending.push(LogEntry { term: 1, data: entry.encode_to_vec().into() });

@@ -27,7 +27,11 @@ use crate::commands::{
 
 /// The release, and the highest cluster version that it supports.
 static VERSION: LazyLock<String> = LazyLock::new(|| {
-    format!("{} (cluster version {})", env!("CARGO_PKG_VERSION"), runtime::transport::edition::EDITION)
+    format!(
+        "{} (cluster version {})",
+        env!("CARGO_PKG_VERSION"),
+        runtime::transport::edition::CLUSTER_VERSION
+    )
 });
 
 /// Durable orchestrations that outlast machines, racks and regions.

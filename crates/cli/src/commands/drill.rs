@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::backup::is_table;
 use super::consent::Consent;
-use super::{ask, ask_with_cleanup, hint_dry_run};
+use super::{ask, hint_dry_run, run_with_cleanup};
 use crate::args::Global;
 use crate::args::duration::{self, MINUTE};
 use crate::client::Client;
@@ -152,7 +152,7 @@ impl Drill {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
         match self {
-            Self::Run(run) => ask_with_cleanup(Box::pin(run.run(global))),
+            Self::Run(run) => run_with_cleanup(Box::pin(run.run(global))),
             Self::List => ask(async {
                 let list = client.send(api::list_drills()).await?;
                 list.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", it.detail)));

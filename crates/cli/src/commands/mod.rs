@@ -71,7 +71,7 @@ pub(crate) fn run(cli: Cli, run_node: crate::RunNode) -> Result<Exit, Failed> {
         Command::Link(link) => ask(link.run(global)),
         Command::Recovery(recovery) => ask(recovery.run(global)),
         Command::Fault(fault) => ask(fault.run(global)),
-        Command::Chaos(chaos) => ask_with_cleanup(chaos.run(global)),
+        Command::Chaos(chaos) => run_with_cleanup(chaos.run(global)),
         Command::Drill(drill) => drill.run(global),
         Command::Lease(lease) => ask(lease.run(global)),
         Command::Node(node) => ask(node.run(global)),
@@ -114,7 +114,7 @@ fn hint_dry_run(dry_run: bool, global: &Global) {
 }
 
 /// Runs a client command that handles Ctrl-C itself, with [`stop_requested`].
-fn ask_with_cleanup(command: impl Future<Output = Result<Exit, Failed>>) -> Result<Exit, Failed> {
+fn run_with_cleanup(command: impl Future<Output = Result<Exit, Failed>>) -> Result<Exit, Failed> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime
         .map_err(|error| Failed::local(format!("cannot start the async runtime: {error}")))?
@@ -134,7 +134,7 @@ async fn stop_requested() {
 
 /// Runs a client command on a single-threaded runtime, handling Ctrl-C.
 fn ask(command: impl Future<Output = Result<Exit, Failed>>) -> Result<Exit, Failed> {
-    ask_with_cleanup(async {
+    run_with_cleanup(async {
         tokio::select! {
             biased;
             done = command => done,

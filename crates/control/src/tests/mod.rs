@@ -7,7 +7,7 @@ mod repair;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use engine::catalog::{EDITION, HubView, Mode, PlacementPolicy, PlacementView, ReplicaView, Survive};
+use engine::catalog::{CLUSTER_VERSION, HubView, Mode, PlacementPolicy, PlacementView, ReplicaView, Survive};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::Group;
 use engine::time::Timestamp;
@@ -152,10 +152,10 @@ impl LocalState for TestNode {
     fn connected_nodes(&self) -> BTreeSet<NodeId> {
         self.editions.keys().copied().collect()
     }
-    fn peer_editions(&self) -> BTreeMap<NodeId, u32> {
+    fn peer_cluster_versions(&self) -> BTreeMap<NodeId, u32> {
         self.editions.clone()
     }
-    fn agreed_edition(&self) -> u32 {
-        EDITION
+    fn agreed_cluster_version(&self) -> u32 {
+        CLUSTER_VERSION
     }
 }

@@ -25,7 +25,7 @@ const APPROVALS_OF_ONE_MAX: usize = 10;
 /// Maximum requests per target, so that one hub's administrator cannot exhaust the limit under many
 /// names.
 const APPROVALS_ON_ONE_MAX: usize = 20;
-/// First edition that enforces the per-target limit and drops an approval if its requester or approver is revoked.
+/// First cluster version that enforces the per-target limit and drops an approval if its requester or approver is revoked.
 const PERSONAL_SINCE: u32 = 4;
 
 /// Approves another caller's request.
@@ -78,7 +78,8 @@ impl State<'_> {
             }
             waiting += 1;
             by_caller += usize::from(row.by == by && row.approved_by.is_empty());
-            on_target += usize::from(row.on == on && self.cluster_settings().edition() >= PERSONAL_SINCE);
+            on_target +=
+                usize::from(row.on == on && self.cluster_settings().cluster_version() >= PERSONAL_SINCE);
             if (&*row.by, &*row.verb, &*row.on, &*row.detail) == (by, verb, on, detail) {
                 found = Some((key, row));
             } else if row.by == by && row.approved_by.is_empty() {
@@ -87,7 +88,7 @@ impl State<'_> {
         }
         // Mistyped commands must not keep their author from requesting the right one.
         let displaces =
-            found.is_none() && by_caller >= APPROVALS_OF_ONE_MAX && self.has_edition(POLICY_SINCE);
+            found.is_none() && by_caller >= APPROVALS_OF_ONE_MAX && self.has_cluster_version(POLICY_SINCE);
         if let Some(key) = oldest_of_caller.filter(|_| displaces) {
             self.tx.remove(key)?;
             (waiting, by_caller) = (waiting - 1, by_caller - 1);
@@ -120,7 +121,7 @@ impl State<'_> {
 
     /// Drops the requests and approvals of a revoked credential.
     pub(super) fn forget_approvals_of(&mut self, name: &str) -> Loaded<()> {
-        if self.cluster_settings().edition() < PERSONAL_SINCE {
+        if self.cluster_settings().cluster_version() < PERSONAL_SINCE {
             return Ok(());
         }
         self.forget_approvals(|row| row.by == name || row.approved_by == name)

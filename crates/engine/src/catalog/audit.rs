@@ -33,7 +33,7 @@ pub struct Audited {
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 54, 60, 61, 62, 100, 101, 120, 130, 140, 175, 150, 151, 190"
     )]
     pub command: Option<Command>,
-    /// Identifies retries; absent for a plan step. Needs edition 3.
+    /// Identifies retries; absent for a plan step. Needs cluster version 3.
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
 }

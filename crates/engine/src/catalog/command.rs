@@ -15,7 +15,7 @@ use super::health::{About, Report};
 use super::hub_limits::{HubLimits, SetLimits};
 use super::plan::ApplyPlan;
 use super::recovery::{RecoveryJob, UpdateRecovery};
-use super::settings::{BreakLock, RaiseEdition, SetClusterSettings};
+use super::settings::{BreakLock, RaiseClusterVersion, SetClusterSettings};
 use crate::catalog::{
     GrantLease, LeasePolicy, MoveLease, NoteOwner, NoteReturn, RecordUnknownWrites, SetLeasePolicy,
 };
@@ -98,7 +98,7 @@ pub enum Command {
     Audited(Box<Audited>),
     /// Raises the cluster version once all nodes support it.
     #[prost(message, tag = "40")]
-    RaiseEdition(RaiseEdition),
+    RaiseClusterVersion(RaiseClusterVersion),
     /// Records a rolling upgrade.
     #[prost(message, tag = "150")]
     BeginUpgrade(Box<super::upgrade::BeginUpgrade>),
@@ -206,22 +206,22 @@ pub struct CreateHub {
     /// The initial owner site; node 1's if absent.
     #[prost(string, optional, tag = "9")]
     pub owner: Option<String>,
-    /// The lease policy. Needs an owner. From edition 2 on.
+    /// The lease policy. Needs an owner. From cluster version 2 on.
     #[prost(message, optional, tag = "10")]
     pub policy: Option<LeasePolicy>,
-    /// The placement policy. From edition 3 on.
+    /// The placement policy. From cluster version 3 on.
     #[prost(message, optional, tag = "11")]
     pub placement: Option<PlacementPolicy>,
-    /// The limits of a restored hub. From edition 5 on.
+    /// The limits of a restored hub. From cluster version 5 on.
     #[prost(message, optional, tag = "130")]
     pub limits: Option<HubLimits>,
-    /// The recovery policy of a restored hub. From edition 5 on.
+    /// The recovery policy of a restored hub. From cluster version 5 on.
     #[prost(message, optional, boxed, tag = "120")]
     pub recovery: Option<Box<super::recovery::RecoveryPolicy>>,
-    /// Whether its replicas are kept only in memory. From edition 5 on.
+    /// Whether its replicas are kept only in memory. From cluster version 5 on.
     #[prost(bool, tag = "160")]
     pub volatile: bool,
-    /// The only app whose workers receive work, or empty for any. Needs an owner. From edition 5 on.
+    /// The only app whose workers receive work, or empty for any. Needs an owner. From cluster version 5 on.
     #[prost(string, tag = "125")]
     pub app: String,
 }
@@ -271,7 +271,7 @@ pub struct UndeleteHub {
     /// The hub's name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Sites drained for all other hubs, since a deleted hub misses drains. Needs edition 4.
+    /// Sites drained for all other hubs, since a deleted hub misses drains. Needs cluster version 4.
     #[prost(string, repeated, tag = "2")]
     pub drained: Vec<String>,
 }
@@ -314,7 +314,7 @@ pub struct RegisterNode {
     /// The node hosts only witness replicas of hub partitions. Cannot be changed.
     #[prost(bool, tag = "9")]
     pub witness: bool,
-    /// A joining node takes its name from the node with this id, which has lost its data; 0 for none. From edition 5 on.
+    /// A joining node takes its name from the node with this id, which has lost its data; 0 for none. From cluster version 5 on.
     #[prost(uint64, tag = "125")]
     pub replaces: u64,
 }

@@ -162,7 +162,7 @@ pub struct SetNodeCapacity {
     /// Maximum replicas, the catalog's included; unlimited if absent.
     #[prost(uint32, optional, tag = "2")]
     pub capacity: Option<u32>,
-    /// See [`NodeView::reserve`]. From edition 5 on.
+    /// See [`NodeView::reserve`]. From cluster version 5 on.
     #[prost(uint32, tag = "140")]
     pub reserve: u32,
 }

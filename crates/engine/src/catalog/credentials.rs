@@ -35,7 +35,7 @@ pub enum Role {
     RecoveryAdmin = 5,
     /// Manages credentials and reads the audit log. Cannot read instances.
     SecurityAdmin = 6,
-    /// Manages hosted services, and so runs code on the nodes. From edition 5 on.
+    /// Manages hosted services, and so runs code on the nodes. From cluster version 5 on.
     /// Number 7 stays invalid, as the format tests record.
     Deployer = 8,
 }

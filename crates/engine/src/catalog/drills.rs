@@ -14,7 +14,7 @@ use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// First edition with faults and drills.
+/// First cluster version with faults and drills.
 pub const DRILLS_SINCE: u32 = 5;
 /// Size limit of a stored report.
 pub const REPORT_BYTES_MAX: usize = 64 << 10;
@@ -151,9 +151,9 @@ pub struct Drill {
     /// Whether its faults have ended and its scratch hubs are gone.
     #[prost(bool, tag = "10")]
     pub is_cleaned: bool,
-    /// The edition in which it began. 0 before edition 6, whose hubs store no owner. Set by the catalog.
+    /// The cluster version in which it began. 0 before cluster version 6, whose hubs store no owner. Set by the catalog.
     #[prost(uint32, tag = "11")]
-    pub edition: u32,
+    pub cluster_version: u32,
 }
 
 /// The part of a drill that its client updates.
@@ -186,7 +186,7 @@ impl Drill {
 
     /// Whether its cleanup removes this hub.
     pub fn owns(&self, hub: &HubView) -> bool {
-        if self.edition >= POLICY_SINCE {
+        if self.cluster_version >= POLICY_SINCE {
             return hub.drill == self.id;
         }
         let is_renamed = |rest: &str| {
@@ -197,7 +197,7 @@ impl Drill {
 
     /// Whether it lifts the guards from a hub name. `owner` is the [`HubView::drill`] of the hub with that name.
     fn exempts(&self, name: &str, owner: Option<u64>) -> bool {
-        let is_scratch = if self.edition >= POLICY_SINCE {
+        let is_scratch = if self.cluster_version >= POLICY_SINCE {
             owner.map_or(name == self.hub, |owner| owner == self.id)
         } else {
             name.strip_prefix(&self.hub).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
@@ -386,10 +386,10 @@ impl State<'_> {
 
     fn begin_drill(&mut self, all: &mut Drills, drill: &Drill) -> Loaded<Result<(), Refusal>> {
         // Otherwise a drill could claim an existing hub, and have it removed without approval.
-        let (edition, is_taken) = if self.has_edition(POLICY_SINCE) {
+        let (cluster_version, is_taken) = if self.has_cluster_version(POLICY_SINCE) {
             let name = &drill.hub;
             (
-                self.cluster_settings().edition(),
+                self.cluster_settings().cluster_version(),
                 self.row(name)?.is_some() || self.is_linked(name)? || self.is_restoring(name)?,
             )
         } else {
@@ -414,7 +414,7 @@ impl State<'_> {
         let id = all.drills.last().map_or(1, |it| it.id + 1);
         all.drills.push(Drill {
             id,
-            edition,
+            cluster_version,
             started: self.at.into(),
             updated: self.at.into(),
             ..drill.clone()
@@ -433,7 +433,10 @@ impl State<'_> {
 
     /// The drill that becomes the stored owner of a new hub with this name.
     pub(super) fn drill_reserving(&self, name: &str) -> Loaded<Option<Drill>> {
-        Ok(self.open_drills()?.into_iter().find(|it| it.hub == name && self.has_edition(POLICY_SINCE)))
+        Ok(self
+            .open_drills()?
+            .into_iter()
+            .find(|it| it.hub == name && self.has_cluster_version(POLICY_SINCE)))
     }
 
     /// See [`Drills::is_scratch`].

@@ -197,9 +197,9 @@ pub struct HubView {
     pub limits: super::HubLimits,
     /// Its recovery policy, unless that is the default.
     pub recovery: Option<Box<super::recovery::RecoveryPolicy>>,
-    /// Whether its replicas are kept only in memory. From edition 5 on.
+    /// Whether its replicas are kept only in memory. From cluster version 5 on.
     pub volatile: bool,
-    /// The id of the drill that owns it as a scratch hub, or 0. From edition 6 on.
+    /// The id of the drill that owns it as a scratch hub, or 0. From cluster version 6 on.
     pub drill: u64,
     /// Where it is backed up.
     pub backup: BackupConfig,

@@ -194,7 +194,7 @@ impl From<&HubView> for WireHub {
             recovery: hub.recovery.clone(),
             volatile: hub.volatile,
             drill: hub.drill,
-            // Replies are stored in rows, which must stay the same as in edition 4 for a hub without backup.
+            // Replies are stored in rows, which must stay the same as in cluster version 4 for a hub without backup.
             backup: Some(hub.backup.clone()).filter(|config| config.generation > 0),
             origin: hub.origin.clone(),
         }

@@ -9,7 +9,7 @@ use crate::rows::Loaded;
 use crate::serving::Lineages;
 use crate::serving::fencing::{Fence, Fencing, SeedSet};
 
-/// First edition that stores fences and past seed sets.
+/// First cluster version that stores fences and past seed sets.
 pub const FENCES_SINCE: u32 = 5;
 
 /// Ends lineages. The reply is the catalog's placement.

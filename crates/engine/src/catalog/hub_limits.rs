@@ -6,7 +6,7 @@ use super::{AdminOp, AuditText, Refusal, Reply, State};
 use crate::limits::NAME_BYTES_MAX;
 use crate::rows::Loaded;
 
-/// First edition with hub limits and the peer messages that enforce them.
+/// First cluster version with hub limits and the peer messages that enforce them.
 pub const LIMITS_SINCE: u32 = 5;
 /// Activities with limits per task hub.
 pub const LIMITED_ACTIVITIES_MAX: usize = 100;
@@ -26,7 +26,7 @@ pub struct HubLimits {
     /// Overrides `hubs.id_reuse_policy`.
     #[prost(enumeration = "IdReuse", tag = "200")]
     pub id_reuse: i32,
-    /// Non-determinism holds an instance instead of failing it. From edition 6.
+    /// Non-determinism holds an instance instead of failing it. From cluster version 6.
     #[prost(bool, tag = "201")]
     pub holds: bool,
 }
@@ -102,7 +102,7 @@ pub struct SetLimits {
 }
 
 impl HubLimits {
-    /// `None` if limits were never set, so that such a hub is encoded as in edition 4.
+    /// `None` if limits were never set, so that such a hub is encoded as in cluster version 4.
     pub fn if_set(&self) -> Option<Self> {
         (self.version > 0).then(|| self.clone())
     }

@@ -67,8 +67,8 @@ pub use plan::ApplyPlan;
 pub use policy::{AdminOp, AuditText, Guard, POLICY_SINCE, Policy, Rules, Scratch};
 pub use replicas::{placement, placements, placements_by_name};
 pub use settings::{
-    BreakLock, ClusterSettings, EDITION, EDITION_OLDEST, KEEPS_SITES_SINCE, Lock, REQUESTS_SINCE,
-    RaiseEdition, SetClusterSettings, UNDELETE_DRAINED_SINCE, cluster_settings,
+    BreakLock, CLUSTER_VERSION, CLUSTER_VERSION_OLDEST, ClusterSettings, KEEPS_SITES_SINCE, Lock,
+    REQUESTS_SINCE, RaiseClusterVersion, SetClusterSettings, UNDELETE_DRAINED_SINCE, cluster_settings,
 };
 
 /// The hub of the catalog's own group, which every cluster has.
@@ -144,7 +144,7 @@ fn run(
     let meta: CatalogRow = tx.get(&meta_key())?.unwrap_or_default();
     let at = at.max(meta.at.map_or(Timestamp::ZERO, Timestamp::from));
     let mut state = State { tx, meta, at, effects: Vec::new(), before_plan: None };
-    let reply = command.map(|command| state.ask(command)).transpose()?;
+    let reply = command.map(|command| state.submit(command)).transpose()?;
     state.effects.extend(reply.map(Effect::Reply));
     let State { tx, mut meta, at, effects, before_plan: _ } = state;
     meta.term = id.term;
@@ -154,8 +154,8 @@ fn run(
 }
 
 impl State<'_> {
-    fn ask(&mut self, command: &Command) -> Loaded<Reply> {
-        if !self.has_edition(command.policy().since) {
+    fn submit(&mut self, command: &Command) -> Loaded<Reply> {
+        if !self.has_cluster_version(command.policy().since) {
             return Ok(Reply::Refused(Refusal::NodesOlder));
         }
         match command.request() {
@@ -198,7 +198,7 @@ impl State<'_> {
             Command::Audited(audited) => self.audited(audited),
             // Has an effect only inside `Audited`, which writes the audit event.
             Command::RecordAuditEvent(_) => Ok(Reply::Noted),
-            Command::RaiseEdition(command) => self.raise_edition(command),
+            Command::RaiseClusterVersion(command) => self.raise_cluster_version(command),
             Command::RaiseUnlessHeld(command) => self.raise_unless_held(command),
             Command::BeginUpgrade(command) => self.begin_upgrade(command),
             Command::UpdateUpgrade(command) => self.update_upgrade(command),

@@ -26,7 +26,7 @@ pub struct ApplyPlan {
     /// In order, each with its actor.
     #[prost(message, repeated, tag = "3")]
     pub steps: Vec<Audited>,
-    /// Identifies this attempt, whose reply is kept even if another plan follows. From edition 3 on.
+    /// Identifies this attempt, whose reply is kept even if another plan follows. From cluster version 3 on.
     #[prost(message, optional, tag = "4")]
     pub request: Option<RequestId>,
 }
@@ -64,7 +64,7 @@ impl State<'_> {
     /// Audits the step at which a plan was refused, and files its approval request. The plan is already undone.
     fn record_refusal(&mut self, step: &Audited, refusal: Refusal) -> Loaded<()> {
         let needs_approval = refusal == Refusal::NeedsApproval;
-        if !self.has_edition(POLICY_SINCE) {
+        if !self.has_cluster_version(POLICY_SINCE) {
             return if needs_approval { self.audited(step).map(drop) } else { Ok(()) };
         }
         let Some(event) = step.event() else { return Ok(()) };

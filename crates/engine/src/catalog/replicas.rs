@@ -102,7 +102,7 @@ impl State<'_> {
         let before = std::mem::take(&mut row.replicas);
         row.replicas = self.replicas_on(hub, &command.nodes, &before)?;
         row.version += 1;
-        if self.cluster_settings().edition() > 1 {
+        if self.cluster_settings().cluster_version() > 1 {
             let gone = before.iter().map(|part| part.node).chain(std::mem::take(&mut row.left));
             row.left = gone.filter(|node| !command.nodes.contains(node)).take(LEFT_MAX).collect();
         }

@@ -1,19 +1,19 @@
 //! Cluster settings: the cluster version (*edition*), the change lock and two-person approval.
 //!
-//! The edition determines which commands and messages all nodes support. A locked cluster is
+//! The cluster version determines which commands and messages all nodes support. A locked cluster is
 //! changed only by plans.
 //!
 //! ```text
-//! edition e --(every node reports a later one)-->  that edition; it never decreases
+//! cluster version e --(every node reports a later one)-->  that cluster version; it never decreases
 //! open      --(a plan locks it)-->                 locked
 //! locked    --(a plan unlocks it)-->               open
 //! locked    --(emergency override)-->              broken: open until a plan sets the lock
 //! ```
 //!
-//! A new node refuses a command above the cluster's edition and an old node skips it. Neither
+//! A new node refuses a command above the cluster's cluster version and an old node skips it. Neither
 //! changes any row, so mixed-version replicas agree. A new *field* is different: an old node would
 //! execute the command without it. The proposer must therefore check its policy first. To add a
-//! command or field, raise [`EDITION`] (once per release) and return that number from `Command::policy`.
+//! command or field, raise [`CLUSTER_VERSION`] (once per release) and return that number from `Command::policy`.
 
 use std::collections::BTreeSet;
 
@@ -23,24 +23,24 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 
 /// The highest cluster version that this build supports. Policies and the `…_SINCE` constants gate
 /// features on it.
-pub const EDITION: u32 = 6;
+pub const CLUSTER_VERSION: u32 = 6;
 /// The version that a cluster uses until its nodes agree on a later one. Edition 2 nodes report it
 /// when joining.
-pub const EDITION_OLDEST: u32 = 1;
-/// First edition with request ids on changes. An older node would execute a retry again.
+pub const CLUSTER_VERSION_OLDEST: u32 = 1;
+/// First cluster version with request ids on changes. An older node would execute a retry again.
 pub const REQUESTS_SINCE: u32 = 3;
-/// First edition in which a policy may keep a site that no longer has nodes.
+/// First cluster version in which a policy may keep a site that no longer has nodes.
 pub const KEEPS_SITES_SINCE: u32 = 4;
-/// First edition that keeps an undeleted hub off drained sites.
+/// First cluster version that keeps an undeleted hub off drained sites.
 pub const UNDELETE_DRAINED_SINCE: u32 = 4;
 
 /// The cluster version, change lock and approval rule.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ClusterSettings {
-    /// The edition that all nodes support. 0, in data that predates editions, means 1.
+    /// The cluster version that all nodes support. 0, in data that predates editions, means 1.
     #[prost(uint32, tag = "1")]
     pub agreed: u32,
-    /// Counts changes to the state that plans manage, from edition 2 on.
+    /// Counts changes to the state that plans manage, from cluster version 2 on.
     #[prost(uint64, tag = "2")]
     pub version: u64,
     /// Whether hubs and nodes are changed only by plans.
@@ -86,15 +86,15 @@ pub enum Lock {
 
 impl ClusterSettings {
     /// The cluster version that all nodes support.
-    pub fn edition(&self) -> u32 {
+    pub fn cluster_version(&self) -> u32 {
         self.agreed.max(1)
     }
 }
 
 /// Raises the cluster version once all nodes support it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct RaiseEdition {
-    /// The new edition.
+pub struct RaiseClusterVersion {
+    /// The new cluster version.
     #[prost(uint32, tag = "1")]
     pub to: u32,
     /// The nodes that confirmed support. One that has joined since may lack it.
@@ -126,8 +126,8 @@ impl State<'_> {
         self.meta.cluster_settings.unwrap_or_default()
     }
 
-    pub(super) fn has_edition(&self, edition: u32) -> bool {
-        self.cluster_settings().edition() >= edition
+    pub(super) fn has_cluster_version(&self, cluster_version: u32) -> bool {
+        self.cluster_settings().cluster_version() >= cluster_version
     }
 
     pub(super) fn set_cluster_settings(&mut self, command: SetClusterSettings) -> Reply {
@@ -149,14 +149,14 @@ impl State<'_> {
         Reply::Noted
     }
 
-    pub(super) fn raise_edition(&mut self, command: &RaiseEdition) -> Loaded<Reply> {
+    pub(super) fn raise_cluster_version(&mut self, command: &RaiseClusterVersion) -> Loaded<Reply> {
         let requested: BTreeSet<u64> = command.nodes.iter().copied().collect();
         let nodes = self.tx.range(&Range::all(KeyBuilder::table(rows::NODE), usize::MAX))?;
         if nodes.iter().any(|(_, bytes)| !requested.contains(&decode::<NodeRow>(bytes).id)) {
             return Ok(Reply::Refused(Refusal::NodesOlder));
         }
         let cluster_settings = self.meta.cluster_settings.get_or_insert_default();
-        cluster_settings.agreed = cluster_settings.edition().max(command.to);
+        cluster_settings.agreed = cluster_settings.cluster_version().max(command.to);
         Ok(Reply::Noted)
     }
 }

@@ -135,7 +135,8 @@ fn outstanding_effects_cover_every_hub() {
 #[test]
 fn the_second_of_two_drains_checked_at_the_same_version_is_refused() {
     let mut machine = Machine::new();
-    machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
+    machine
+        .apply(Command::RaiseClusterVersion(RaiseClusterVersion { to: CLUSTER_VERSION, nodes: Vec::new() }));
     for number in [1_u8, 2] {
         let (name, address) = (format!("n{number}"), format!("n{number}:4003"));
         let join = Bytes::from(vec![number; 16]);
@@ -168,7 +169,8 @@ fn placements_by_name_does_not_scan_all_hubs() {
 #[test]
 fn a_retried_change_is_audited_once_and_its_reply_is_kept_for_a_minute() {
     let mut machine = Machine::new();
-    machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
+    machine
+        .apply(Command::RaiseClusterVersion(RaiseClusterVersion { to: CLUSTER_VERSION, nodes: Vec::new() }));
     let note = |counter| {
         let command = Some(Command::RecordAuditEvent(RecordAuditEvent {
             verb: "look".to_owned(),

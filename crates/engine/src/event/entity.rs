@@ -22,7 +22,7 @@ pub struct EntityOperationSignaled {
     #[prost(message, optional, tag = "5")]
     pub target_instance_id: Option<String>,
     /// W3C trace context of the signalling client or entity. An Outlast extension, like [`super::TaskCompleted::site`].
-    /// From edition 4 on.
+    /// From cluster version 4 on.
     #[prost(message, optional, boxed, tag = "5000")]
     pub trace: Option<Box<TraceContext>>,
 }

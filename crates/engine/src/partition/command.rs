@@ -34,9 +34,9 @@ pub struct Entry {
     /// When the leader proposed it: `max(previous at, leader's clock)`.
     #[prost(message, required, tag = "1")]
     pub at: Moment,
-    /// The edition at proposal time, whose rules always apply to this entry; 0 for editions before 4.
+    /// The cluster version at proposal time, whose rules always apply to this entry; 0 for editions before 4.
     #[prost(uint32, tag = "2")]
-    pub edition: u32,
+    pub cluster_version: u32,
     /// The command to apply.
     #[prost(
         oneof = "Command",
@@ -110,7 +110,7 @@ pub enum Command {
     /// Client: resume a stuck entity.
     #[prost(message, tag = "23")]
     ResumeEntity(ResumeEntity),
-    /// Client: stop an entity that signals itself. From edition 6 on.
+    /// Client: stop an entity that signals itself. From cluster version 6 on.
     #[prost(message, tag = "260")]
     StopEntity(StopEntity),
     /// Client: create or change a schedule.
@@ -125,7 +125,7 @@ pub enum Command {
     /// Client: acquire, extend or release a singleton.
     #[prost(message, tag = "29")]
     HoldSingleton(HoldSingleton),
-    /// Client: change dictionaries and queues atomically. From edition 5 on.
+    /// Client: change dictionaries and queues atomically. From cluster version 5 on.
     #[prost(message, tag = "160")]
     Transact(Transact),
     /// Worker: an orchestrator turn's result.
@@ -140,7 +140,7 @@ pub enum Command {
     /// Worker: results of several activities that arrived together.
     #[prost(message, tag = "33")]
     CompleteActivities(CompleteActivities),
-    /// Worker: results of several turns that arrived together. From edition 5 on.
+    /// Worker: results of several turns that arrived together. From cluster version 5 on.
     #[prost(message, tag = "240")]
     CompleteTurns(CompleteTurns),
     /// Peer: messages of another partition (or of this one to itself).
@@ -182,13 +182,13 @@ pub enum Command {
     /// Leader: the next page of cancelled lock requests.
     #[prost(message, tag = "86")]
     AdvanceEntity(AdvanceEntity),
-    /// Operator or leader: freezes, archive progress and lineage. From edition 5 on.
+    /// Operator or leader: freezes, archive progress and lineage. From cluster version 5 on.
     #[prost(message, tag = "90")]
     Maintain(Maintain),
-    /// Operator: restore one instance or entity. From edition 5 on.
+    /// Operator: restore one instance or entity. From cluster version 5 on.
     #[prost(message, tag = "95")]
     ImportInstance(ImportInstance),
-    /// Leader: the state of the hub's backup, for the feed. From edition 5 on.
+    /// Leader: the state of the hub's backup, for the feed. From cluster version 5 on.
     #[prost(message, tag = "96")]
     ReportBackup(ReportBackup),
 }
@@ -311,10 +311,10 @@ pub struct Purge {
     /// Also applies to sub-orchestrations.
     #[prost(bool, tag = "3")]
     pub recursive: bool,
-    /// The filter that selected the instance, which may have run and ended again since. From edition 3 on.
+    /// The filter that selected the instance, which may have run and ended again since. From cluster version 3 on.
     #[prost(message, optional, tag = "4")]
     pub only: Option<PurgeFilter>,
-    /// The caller. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
+    /// The caller. Unless it is empty, entries from cluster version 5 on record it ([`crate::partition::purges`]).
     #[prost(string, tag = "5")]
     pub caller: String,
 }
@@ -384,16 +384,16 @@ pub struct CompleteOrchestrationTurn {
     /// Passed to the worker with the next turn.
     #[prost(message, optional, tag = "10")]
     pub trace: Option<OrchestrationTraceContext>,
-    /// The [`LockRoute`] on which its lock requests begin. Set by the leader, from edition 4 on.
+    /// The [`LockRoute`] on which its lock requests begin. Set by the leader, from cluster version 4 on.
     #[prost(enumeration = "LockRoute", tag = "11")]
     pub lock_way: i32,
-    /// Its sub-orchestrations may replace any finished instance with their id. From edition 5.
+    /// Its sub-orchestrations may replace any finished instance with their id. From cluster version 5.
     #[prost(bool, tag = "200")]
     pub replaces_finished: bool,
-    /// Recorded in the turn's `OrchestratorStarted`. From edition 5.
+    /// Recorded in the turn's `OrchestratorStarted`. From cluster version 5.
     #[prost(message, optional, boxed, tag = "201")]
     pub version: Option<Box<CodeVersion>>,
-    /// From edition 6.
+    /// From cluster version 6.
     #[prost(message, optional, boxed, tag = "202")]
     pub check: Option<Box<ReplayCheck>>,
 }

@@ -41,12 +41,14 @@ use crate::partition::state::meta::MetaRow;
 use crate::rows::{Cached, Needs, Transaction, WorkingSet};
 use crate::time::Timestamp;
 
-/// The rows that must be loaded to apply `command` at `at` in the current edition. Call again after loading them until
+/// The rows that must be loaded to apply `command` at `at` in the current cluster version. Call again after loading them until
 /// nothing is missing, since loaded rows can reveal further needs.
 pub fn needs(command: &Command, at: Timestamp, rows: &WorkingSet) -> Needs {
     // The position only names new rows, which never need loading, so any position will do.
     let id = next_id(rows);
-    id.and_then(|id| apply::run(rows, id, at, crate::catalog::EDITION, command)).err().unwrap_or_default()
+    id.and_then(|id| apply::run(rows, id, at, crate::catalog::CLUSTER_VERSION, command))
+        .err()
+        .unwrap_or_default()
 }
 
 fn next_id(rows: &WorkingSet) -> Result<LogId, Needs> {
@@ -78,7 +80,7 @@ fn replies_max(entry: &Entry) -> usize {
 /// Applies an entry, or returns the missing rows and changes nothing: [`needs`] and [`apply`] in one pass.
 pub fn try_apply(rows: &mut WorkingSet, id: LogId, entry: &Entry) -> Result<Effects, Needs> {
     let (changes, effects) = match &entry.command {
-        Some(command) => apply::run(rows, id, entry.at.into(), entry.edition, command)?,
+        Some(command) => apply::run(rows, id, entry.at.into(), entry.cluster_version, command)?,
         // Every replica ignores a command of a later version.
         None => (state::State::begin(rows, id, entry.at.into())?.finish().0, Effects::none()),
     };

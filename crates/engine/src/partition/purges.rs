@@ -7,9 +7,9 @@ use crate::partition::state::State;
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Row, Transaction, WorkingSet, decode};
 
 pub(crate) const PURGE: u8 = 0x68;
-/// Records per partition. Changing it needs a new edition.
+/// Records per partition. Changing it needs a new cluster version.
 pub const RECORDS_MAX: u64 = 4_096;
-/// The first edition that records purges. Older nodes do not know the caller field.
+/// The first cluster version that records purges. Older nodes do not know the caller field.
 pub const RECORDED_SINCE: u32 = 5;
 
 /// One purge.
@@ -45,7 +45,7 @@ fn key(number: u64) -> Key {
 impl State<'_> {
     /// Records a purge if it has a caller, and drops the oldest record beyond [`RECORDS_MAX`].
     pub(crate) fn record_purge(&mut self, instance: &str, caller: &str, with_children: bool) -> Loaded<()> {
-        if caller.is_empty() || self.edition < RECORDED_SINCE {
+        if caller.is_empty() || self.cluster_version < RECORDED_SINCE {
             return Ok(());
         }
         let number = self.meta.purges;

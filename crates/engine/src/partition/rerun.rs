@@ -5,7 +5,7 @@
 
 use crate::partition::command::{RequestId, StartChild};
 
-/// First edition with resets, rewind previews, events kept for failed instances and recursive restarts.
+/// First cluster version with resets, rewind previews, events kept for failed instances and recursive restarts.
 pub const RESET_SINCE: u32 = 6;
 
 /// Restarts a finished instance, keeping only its id, name, version, input and tags.
@@ -20,7 +20,7 @@ pub struct Restart {
     /// 32 hex digits, minted at ingress.
     #[prost(string, tag = "3")]
     pub execution: String,
-    /// Terminates its running descendants, whose ids the new run may need. From edition 6.
+    /// Terminates its running descendants, whose ids the new run may need. From cluster version 6.
     #[prost(bool, tag = "4")]
     pub recursive: bool,
 }
@@ -39,13 +39,13 @@ pub struct Rewind {
     #[prost(string, optional, tag = "3")]
     pub reason: Option<String>,
     /// Also removes earlier failures that caused no action and may have been caught. Does not apply
-    /// to children. Needs edition 4.
+    /// to children. Needs cluster version 4.
     #[prost(bool, tag = "4")]
     pub all_failures: bool,
-    /// Resets the instance to this point instead, whatever its status. Needs edition 6.
+    /// Resets the instance to this point instead, whatever its status. Needs cluster version 6.
     #[prost(message, optional, tag = "5")]
     pub to: Option<ResetPoint>,
-    /// Continues a critical section although others may have used its entities since the failure. Needs edition 6.
+    /// Continues a critical section although others may have used its entities since the failure. Needs cluster version 6.
     #[prost(bool, tag = "6")]
     pub relock: bool,
 }
@@ -82,7 +82,7 @@ pub struct RewindChild {
     /// A reason, for display only.
     #[prost(string, optional, tag = "2")]
     pub reason: Option<String>,
-    /// From edition 6.
+    /// From cluster version 6.
     #[prost(enumeration = "ChildRewind", tag = "3")]
     pub mode: i32,
 }

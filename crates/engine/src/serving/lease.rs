@@ -135,7 +135,7 @@ mod tests {
     }
 
     /// Applies a ten-second grant, and returns the second at which the lease expires.
-    fn ask(lease: &mut Lease, seed: u64, sent_at: u64) -> u64 {
+    fn submit(lease: &mut Lease, seed: u64, sent_at: u64) -> u64 {
         let grant = Grant { length: second(10), ..Grant::default() };
         match lease.granted(NodeId(seed), (second(sent_at), second(sent_at)), &grant, MARGIN) {
             GrantOutcome::Until(until) => until.as_secs(),
@@ -147,12 +147,12 @@ mod tests {
     fn a_node_serves_while_it_has_grants_from_a_quorum() {
         let mut lease = Lease::default();
         lease.know(of(&[1, 2, 3]));
-        assert_eq!(ask(&mut lease, 1, 5), 0, "one of three");
-        assert_eq!(ask(&mut lease, 4, 6), 0, "this is no seed");
-        assert_eq!(ask(&mut lease, 2, 7), 14);
-        assert_eq!(ask(&mut lease, 2, 20), 14, "the first has granted no more");
-        assert_eq!(ask(&mut lease, 3, 22), 29);
-        assert_eq!(ask(&mut lease, 3, 21), 29, "late");
+        assert_eq!(submit(&mut lease, 1, 5), 0, "one of three");
+        assert_eq!(submit(&mut lease, 4, 6), 0, "this is no seed");
+        assert_eq!(submit(&mut lease, 2, 7), 14);
+        assert_eq!(submit(&mut lease, 2, 20), 14, "the first has granted no more");
+        assert_eq!(submit(&mut lease, 3, 22), 29);
+        assert_eq!(submit(&mut lease, 3, 21), 29, "late");
         let missing = |at| lease.missing(second(at)).map(|seed| seed.0).collect::<Vec<u64>>();
         assert_eq!((missing(28), missing(29)), (vec![1], vec![1, 2]));
     }
@@ -161,16 +161,16 @@ mod tests {
     fn a_sole_seed_node_needs_no_other_grant() {
         let mut lease = Lease::default();
         lease.know(of(&[1]));
-        assert_eq!(ask(&mut lease, 1, 5), 14);
+        assert_eq!(submit(&mut lease, 1, 5), 14);
     }
 
     #[test]
     fn a_lease_stays_valid_when_the_seed_set_changes() {
         let mut lease = Lease::default();
         lease.know(of(&[1]));
-        assert_eq!(ask(&mut lease, 1, 5), 14);
+        assert_eq!(submit(&mut lease, 1, 5), 14);
         lease.know(of(&[1, 2, 3]));
-        assert_eq!(ask(&mut lease, 1, 8), 14);
-        assert_eq!(ask(&mut lease, 3, 9), 17);
+        assert_eq!(submit(&mut lease, 1, 8), 14);
+        assert_eq!(submit(&mut lease, 3, 9), 17);
     }
 }

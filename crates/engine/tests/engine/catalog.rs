@@ -27,7 +27,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    fn ask<T>(&self, rows: &mut WorkingSet, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
+    fn submit<T>(&self, rows: &mut WorkingSet, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
         for _ in 0..1_000 {
             let needs = match query(rows) {
                 Ok(answer) => return answer,
@@ -50,7 +50,7 @@ impl Machine {
     }
 
     pub(crate) fn see<T>(&self, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
-        self.ask(&mut WorkingSet::new(), query)
+        self.submit(&mut WorkingSet::new(), query)
     }
 
     fn whole(&self) -> WorkingSet {
@@ -66,7 +66,7 @@ impl Machine {
         self.index += 1;
         let at = Timestamp::new(i64::try_from(self.index).unwrap(), 0);
         let mut rows = WorkingSet::new();
-        self.ask(&mut rows, |rows| {
+        self.submit(&mut rows, |rows| {
             let needs = needs(&command, at, rows);
             if needs.is_empty() { Ok(()) } else { Err(needs) }
         });
@@ -257,7 +257,7 @@ impl<'a> Line<'a> {
                 ..health::Report::default()
             }),
             "withdraw" => Command::WithdrawReport(self.about()),
-            "raise-edition" => Command::RaiseEdition(RaiseEdition {
+            "raise-edition" => Command::RaiseClusterVersion(RaiseClusterVersion {
                 to: name.parse().unwrap(),
                 nodes: numbers(&self.value("nodes")),
             }),
@@ -305,42 +305,42 @@ fn run(machine: &mut Machine, line: &str) -> String {
             page.iter().map(|node| format_node(node) + "\n").collect()
         }
         "credentials" => {
-            let told = |CredentialView { name, secret_hash, roles, hubs, app, .. }| {
+            let reported = |CredentialView { name, secret_hash, roles, hubs, app, .. }| {
                 let app = if app == name { String::new() } else { format!(" of app {app}") };
                 format!("{name}{app} {roles:?} on {hubs:?}, {} bytes of a hash\n", secret_hash.len())
             };
-            machine.see(credentials).into_iter().map(told).collect()
+            machine.see(credentials).into_iter().map(reported).collect()
         }
         "reports" => {
-            let told = |it: health::Report| {
+            let reported = |it: health::Report| {
                 let (of, until) = (it.about.subject.kind(), it.expires().seconds());
                 format!("{of:?} {}/{}: {:?} until {until}\n", it.about.source, it.about.property, it.health())
             };
-            machine.see(health::reports).into_iter().map(told).collect()
+            machine.see(health::reports).into_iter().map(reported).collect()
         }
         "show" => operation_words::show(machine, &words.word(1)),
         "upgrade" => crate::upgrades::run(machine, &words),
-        "edition" => format!("{}\n", machine.see(cluster_settings).edition()),
+        "edition" => format!("{}\n", machine.see(cluster_settings).cluster_version()),
         "charters" => {
             let it = machine.see(cluster_settings);
-            let (cluster_version, version, lock) = (it.edition(), it.version, it.lock());
+            let (cluster_version, version, lock) = (it.cluster_version(), it.version, it.lock());
             let (approval, last) = (it.needs_approval, it.last_node);
             format!(
                 "edition={cluster_version} version={version} lock={lock:?} approval={approval} last_node={last}\n"
             )
         }
         "approvals" => {
-            let told = |Approval { number, by, verb, on, approved_by, .. }| {
+            let reported = |Approval { number, by, verb, on, approved_by, .. }| {
                 format!("{number} {by}: {verb} {on} [{approved_by}]\n")
             };
-            machine.see(approvals).into_iter().map(told).collect()
+            machine.see(approvals).into_iter().map(reported).collect()
         }
         "deeds" => {
-            let told = |AuditEventView { number, by, verb, on, detail, outcome, hash, .. }| {
+            let reported = |AuditEventView { number, by, verb, on, detail, outcome, hash, .. }| {
                 format!("{number} {by}: {verb} {on} [{detail}] {outcome:?} {:02x?}\n", &hash[..4])
             };
             let page = machine.see(|rows| audit_events(rows, words.number("after"), 100));
-            page.audit_events.into_iter().map(told).collect()
+            page.audit_events.into_iter().map(reported).collect()
         }
         "placements" => {
             let hub = HubId(words.word(1).parse().unwrap());
@@ -543,7 +543,8 @@ fn a_cluster_is_limited_to_1000_nodes() {
 #[test]
 fn bulk_hub_and_replica_changes_do_not_restart_per_item() {
     let mut machine = Machine::default();
-    machine.apply(Command::RaiseEdition(RaiseEdition { to: EDITION, nodes: Vec::new() }));
+    machine
+        .apply(Command::RaiseClusterVersion(RaiseClusterVersion { to: CLUSTER_VERSION, nodes: Vec::new() }));
     machine.apply(Line::of("register a join=1").command());
     let create = |number: usize, partitions: u32| {
         let placements = (0..partitions).map(|_| Placed { nodes: vec![1] }).collect();

@@ -40,7 +40,7 @@ pub(crate) fn transact(words: &Words, request: Option<RequestId>) -> Command {
 
 fn query(machine: &mut Machine, selection: Selection) -> ReadResult {
     let (request, now) = (Read::from(selection), machine.at);
-    machine.ask(|rows| read(rows, &request, now))
+    machine.submit(|rows| read(rows, &request, now))
 }
 
 /// The items of `dictionary/prefix` or of a queue, read in small pages.
@@ -74,7 +74,7 @@ fn commit(machine: &mut Machine, transaction: Transact) -> Reply {
 fn acquire(machine: &mut Machine, holder: &str) -> u64 {
     let (name, holder, now) = (ACTIVE_PROCESS.to_owned(), holder.to_owned(), machine.at);
     machine.apply(Command::HoldSingleton(HoldSingleton { name, request: None, holder, seconds: 1 }));
-    machine.ask(|rows| singleton(rows, ACTIVE_PROCESS, now)).unwrap().number
+    machine.submit(|rows| singleton(rows, ACTIVE_PROCESS, now)).unwrap().number
 }
 
 /// A transfer, an enqueue, or a move from one queue to another, based on the current state.

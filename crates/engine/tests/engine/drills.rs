@@ -4,8 +4,8 @@ use engine::catalog::drills::{
     Drill, DrillState, DrillStep, Drills, Fault, Progress, RECORDS_MAX, StoredReport, UpdateDrill, drills,
 };
 use engine::catalog::{
-    self, ApplyPlan, Audited, Command, CreateHub, DeleteHub, Effect, Entry, Lock, RaiseEdition, Refusal,
-    RemoveHub, Reply, SetClusterSettings,
+    self, ApplyPlan, Audited, Command, CreateHub, DeleteHub, Effect, Entry, Lock, RaiseClusterVersion,
+    Refusal, RemoveHub, Reply, SetClusterSettings,
 };
 use engine::id::LogId;
 use engine::rows::{Needs, WorkingSet};
@@ -20,9 +20,12 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    pub(crate) fn at_edition(to: u32) -> Self {
+    pub(crate) fn at_cluster_version(to: u32) -> Self {
         let mut catalog = Self { rows: WorkingSet::new(), index: 0, now: 0 };
-        assert_eq!(catalog.apply(Command::RaiseEdition(RaiseEdition { to, nodes: Vec::new() })), None);
+        assert_eq!(
+            catalog.apply(Command::RaiseClusterVersion(RaiseClusterVersion { to, nodes: Vec::new() })),
+            None
+        );
         catalog
     }
 
@@ -91,8 +94,8 @@ pub(crate) fn create(name: &str) -> Command {
 
 #[test]
 fn of_two_faults_checked_against_the_same_state_one_starts() {
-    assert_eq!(Catalog::at_edition(4).by_ann(data_loss(1, "a")), Some(Refusal::NodesOlder));
-    let mut catalog = Catalog::at_edition(5);
+    assert_eq!(Catalog::at_cluster_version(4).by_ann(data_loss(1, "a")), Some(Refusal::NodesOlder));
+    let mut catalog = Catalog::at_cluster_version(5);
     assert_eq!(catalog.by_ann(data_loss(1, "a")), None);
     assert_eq!(catalog.by_ann(data_loss(1, "b")), Some(Refusal::PlanOutdated));
     let fault = catalog.read(0).faults.remove(0);
@@ -102,7 +105,7 @@ fn of_two_faults_checked_against_the_same_state_one_starts() {
 #[test]
 fn a_drill_cannot_claim_an_existing_hub() {
     for name in [SCRATCH.to_owned(), format!("{SCRATCH}-copy")] {
-        let mut catalog = Catalog::at_edition(5);
+        let mut catalog = Catalog::at_cluster_version(5);
         assert_eq!(catalog.by_ann(create(&name)), None);
         assert_eq!(catalog.by_ann(begin(SCRATCH)), Some(Refusal::PlanOutdated));
         assert_eq!(catalog.by_ann(begin("orders")), Some(Refusal::PlanOutdated));
@@ -111,7 +114,7 @@ fn a_drill_cannot_claim_an_existing_hub() {
 
 #[test]
 fn only_the_scratch_hub_is_exempt_from_lock_and_approval_and_only_until_cleanup() {
-    let mut catalog = Catalog::at_edition(5);
+    let mut catalog = Catalog::at_cluster_version(5);
     let strict =
         Command::SetClusterSettings(SetClusterSettings { lock: Lock::Locked.into(), needs_approval: true });
     let plan = ApplyPlan { token: vec![1; 16].into(), steps: vec![audited(strict)], ..ApplyPlan::default() };
@@ -130,7 +133,7 @@ fn only_the_scratch_hub_is_exempt_from_lock_and_approval_and_only_until_cleanup(
 
 #[test]
 fn a_drill_that_is_not_renewed_is_aborted_and_cannot_pass_later() {
-    let mut catalog = Catalog::at_edition(5);
+    let mut catalog = Catalog::at_cluster_version(5);
     for (now, step, is_accepted) in [
         (0, begin(SCRATCH), true),
         (1, begin("drill-ffffffffffff"), false),
@@ -148,7 +151,7 @@ fn a_drill_that_is_not_renewed_is_aborted_and_cannot_pass_later() {
 
 #[test]
 fn old_drills_are_dropped_except_the_last_pass() {
-    let mut catalog = Catalog::at_edition(5);
+    let mut catalog = Catalog::at_cluster_version(5);
     for id in 1..=60 {
         let state = if id == 1 { DrillState::Passed } else { DrillState::Failed };
         for step in [begin(&format!("drill-{id:012x}")), update(id, state), DrillStep::Cleaned(id)] {

@@ -47,7 +47,7 @@ fn rewound(input_bytes: u64) -> (u64, Option<Reply>) {
         &first,
         vec![Action { id: 1, kind: Some(schedule) }, Action { id: 2, kind: Some(fails) }],
     );
-    let bytes = machine.ask(|rows| view::instance(rows, &id, false)).unwrap().history_bytes;
+    let bytes = machine.submit(|rows| view::instance(rows, &id, false)).unwrap().history_bytes;
     let (effects, _) =
         machine.apply(Command::Rewind(Rewind { instance: "a".to_owned(), ..Rewind::default() }));
     (bytes, effects.into_iter().find_map(|it| if let Effect::Reply(reply) = it { Some(reply) } else { None }))
@@ -82,7 +82,7 @@ fn runs_beside_a_failure(input_bytes: u64) -> bool {
         &second,
         vec![Action { id: 2, kind: Some(schedule) }, Action { id: 3, kind: Some(fails) }],
     );
-    assert_eq!(machine.ask(|rows| view::instance(rows, &id, false)).unwrap().status, StatusName::Failed);
+    assert_eq!(machine.submit(|rows| view::instance(rows, &id, false)).unwrap().status, StatusName::Failed);
     machine.outstanding().iter().any(|it| matches!(it, Effect::OfferActivity { name, .. } if name == "last"))
 }
 
@@ -102,8 +102,8 @@ fn a_page_of_instances_with_long_reasons_ends_early_and_can_be_continued() {
     }
     for statuses in [Vec::new(), vec![StatusName::Suspended]] {
         let filter = view::InstancesFilter { statuses, ..Default::default() };
-        let first = machine.ask(|rows| view::instances(rows, &filter, None, 100));
-        let second = machine.ask(|rows| view::instances(rows, &filter, first.next.as_ref(), 100));
+        let first = machine.submit(|rows| view::instances(rows, &filter, None, 100));
+        let second = machine.submit(|rows| view::instances(rows, &filter, first.next.as_ref(), 100));
         assert_eq!((first.instances.len(), second.instances.len(), second.next), (3, 2, None), "{filter:?}");
     }
 }
@@ -164,7 +164,7 @@ fn a_history_page_loads_its_large_payloads_at_once() {
     let (mut machine, id) = (with_large_values(), InstanceId::parse("a").unwrap());
     let due = turn(&mut machine, &id, 4 << 20);
     answer(&mut machine, &due, Vec::new());
-    assert!(machine.ask(|rows| view::history(rows, &id, 0, 100)).unwrap().events.len() > 26);
+    assert!(machine.submit(|rows| view::history(rows, &id, 0, 100)).unwrap().events.len() > 26);
     let rounds = machine.rounds(|rows| view::history(rows, &id, 0, 100));
     assert!(rounds < 10, "{rounds}");
 }

@@ -1,6 +1,6 @@
 //! An edition's entries must always produce the same rows, because replicas of two versions apply the same log.
 //!
-//! `../formats/editions/` has a record per edition: the entries of all its transcripts, each with the resulting row
+//! `../formats/editions/` has a record per cluster version: the entries of all its transcripts, each with the resulting row
 //! digest. Records are never edited; `RECORD=1` writes the current edition's if it is missing. Replies and effects are
 //! not compared, since replicas need not agree on them.
 
@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use bytes::Bytes;
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use engine::id::LogId;
 use engine::rows::{Key, row_digest};
 use prost::Message as _;
@@ -24,10 +24,10 @@ const RECORDED_SINCE: u32 = 3;
 #[test]
 #[expect(clippy::disallowed_methods, reason = "records are files of the source tree")]
 fn entries_of_each_edition_produce_their_recorded_rows() {
-    for cluster_version in RECORDED_SINCE..=EDITION {
+    for cluster_version in RECORDED_SINCE..=CLUSTER_VERSION {
         let path = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join(format!("tests/formats/editions/{cluster_version}.txt"));
-        if cluster_version == EDITION && std::env::var_os("RECORD").is_some() && !path.exists() {
+        if cluster_version == CLUSTER_VERSION && std::env::var_os("RECORD").is_some() && !path.exists() {
             std::fs::write(&path, record()).unwrap();
         }
         if path.exists() {
@@ -37,7 +37,7 @@ fn entries_of_each_edition_produce_their_recorded_rows() {
                 .for_each(|it| replay(cluster_version, it));
         } else {
             assert!(
-                cluster_version == EDITION,
+                cluster_version == CLUSTER_VERSION,
                 "edition {cluster_version} has no record. On its last commit, before EDITION is raised, run \
                  `RECORD=1 cargo test -p outlast-engine editions::` and commit {}",
                 path.display()

@@ -83,7 +83,7 @@ fn cancelled_lock_requests_are_skipped_a_page_at_a_time() {
         peer.machine.check();
     }
     assert_eq!(pages, 2);
-    let locks = peer.machine.ask(|rows| view::locks(rows, None, 10));
+    let locks = peer.machine.submit(|rows| view::locks(rows, None, 10));
     assert_eq!(locks.len(), 1);
     assert_eq!(locks[0].holder.section, section(count));
 }
@@ -98,7 +98,7 @@ fn many_locks_are_read_in_as_few_rounds_as_one() {
             MessageBody::LockEntities(LockEntities { entities, ..request(number) })
         }));
         assert_eq!(peer.machine.rounds(|rows| view::locks(rows, None, 100)), rounds);
-        let locks = peer.machine.ask(|rows| view::locks(rows, None, 100));
+        let locks = peer.machine.submit(|rows| view::locks(rows, None, 100));
         assert_eq!(locks.iter().map(|lock| lock.waiters.len()).collect::<Vec<_>>(), [waiters; 20]);
     }
 }
@@ -118,7 +118,7 @@ fn backlogs_when_stuck(calls: usize, then: Option<MessageBody>) -> Vec<usize> {
     let call = MessageBody::EntityOperation(EntityOperation { entity: entity.clone(), event });
     peer.send([MessageBody::LockEntities(request(0)), call.clone()].into_iter());
     let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(LEASE), term: 1 };
-    let batch = peer.machine.ask(|rows| view::batch(rows, &id, epoch)).unwrap();
+    let batch = peer.machine.submit(|rows| view::batch(rows, &id, epoch)).unwrap();
     peer.send(std::iter::repeat_n(call, calls - 1).chain(then));
     let (execution, turn, reason) = (batch.execution, batch.turn, "no worker".to_owned());
     let stuck = MarkEntityStuck { entity, execution, turn, delivered: 1, reason };
@@ -129,7 +129,7 @@ fn backlogs_when_stuck(calls: usize, then: Option<MessageBody>) -> Vec<usize> {
             _ => None,
         });
         peer.machine.check();
-        let found = peer.machine.ask(|rows| view::entity(rows, &id, false));
+        let found = peer.machine.submit(|rows| view::entity(rows, &id, false));
         backlogs.push(found.map_or(0, |found| usize::try_from(found.backlog).unwrap()));
     }
     backlogs
@@ -160,7 +160,7 @@ fn signal(bytes: usize) -> Command {
 fn batch_of(machine: &mut Machine) -> usize {
     let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(LEASE), term: 1 };
     let id = EntityId::parse("@counter@a").unwrap();
-    machine.ask(|rows| view::batch(rows, &id, epoch)).map_or(0, |batch| batch.operations.len())
+    machine.submit(|rows| view::batch(rows, &id, epoch)).map_or(0, |batch| batch.operations.len())
 }
 
 #[test]

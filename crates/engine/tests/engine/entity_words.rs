@@ -166,7 +166,7 @@ pub(crate) fn event(id: i32, kind: &EventKind) -> String {
 }
 
 fn scan(machine: &mut Machine, entity: &str) -> SignalsPage {
-    machine.ask(|rows| {
+    machine.submit(|rows| {
         signals::scheduled(rows, &SignalsScan { entity: entity.to_owned(), ..Default::default() })
     })
 }

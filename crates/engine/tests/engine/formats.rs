@@ -298,7 +298,7 @@ fn a_purge_with_a_filter_is_read_as_it_was_written() {
         ended_for_seconds: 0,
     };
     let purge = Purge { instance: "a".to_owned(), recursive: true, only: Some(only), ..Purge::default() };
-    let entry = Entry { at: at(3), edition: 0, command: Some(Command::Purge(purge)) };
+    let entry = Entry { at: at(3), cluster_version: 0, command: Some(Command::Purge(purge)) };
     let now = format!("{}\n", hex(&entry.encode_to_vec()));
     let written = golden("entries-purge-filter.txt", &now);
     assert_eq!(written, now);
@@ -309,7 +309,8 @@ fn a_purge_with_a_filter_is_read_as_it_was_written() {
 fn a_purge_by_age_is_read_as_it_was_written() {
     let only = PurgeFilter { ended_for_seconds: 3_600, ..PurgeFilter::default() };
     let purge = Purge { instance: "a".to_owned(), only: Some(only), ..Purge::default() };
-    let entry = Entry { at: Timestamp::new(3, 7).into(), edition: 0, command: Some(Command::Purge(purge)) };
+    let entry =
+        Entry { at: Timestamp::new(3, 7).into(), cluster_version: 0, command: Some(Command::Purge(purge)) };
     let now = format!("{}\n", hex(&entry.encode_to_vec()));
     let written = golden("entries-purge-age.txt", &now);
     assert_eq!(written, now);
@@ -329,7 +330,7 @@ fn a_schedule_that_was_triggered_is_read_as_it_was_written() {
     let written = golden("rows-schedules-triggered.txt", &format!("{} {}\n", hex(key), hex(value)));
     let (key, value) = written.trim_end().split_once(' ').unwrap();
     machine.store.insert(unhex(key).into(), unhex(value).into());
-    let view = machine.ask(|rows| engine::partition::schedules::schedule(rows, "a")).unwrap();
+    let view = machine.submit(|rows| engine::partition::schedules::schedule(rows, "a")).unwrap();
     assert_eq!(view.unacknowledged, 1..2, "its start is in the outbox");
     assert_eq!(view.triggered, Some(Timestamp::new(1_002, 0)));
 }

@@ -16,7 +16,7 @@ pub(crate) struct LastExport(Option<Exported>);
 
 impl LastExport {
     pub(crate) fn export(&mut self, machine: &mut Machine, id: &str) -> String {
-        match machine.ask(|rows| import::export(rows, id)) {
+        match machine.submit(|rows| import::export(rows, id)) {
             Ok(exported) => {
                 self.0 = Some(exported);
                 "exported\n".to_owned()
@@ -38,7 +38,7 @@ impl LastExport {
 
 pub(crate) fn purge_records(machine: &mut Machine) -> String {
     let mut text = String::new();
-    for record in machine.ask(|rows| purges::list(rows, None, 10)) {
+    for record in machine.submit(|rows| purges::list(rows, None, 10)) {
         let children = if record.with_children { ", with children" } else { "" };
         writeln!(text, "{} purged by {} in entry {}{children}", record.instance, record.caller, record.index)
             .unwrap();
@@ -59,7 +59,7 @@ fn only_the_newest_purge_records_are_kept() {
         };
         machine.apply(Command::DeleteEntity(delete));
     }
-    let records = machine.ask(|rows| purges::list(rows, None, usize::MAX));
+    let records = machine.submit(|rows| purges::list(rows, None, usize::MAX));
     let callers = records.iter().map(|record| record.caller.parse::<u64>().unwrap());
     assert!(callers.eq((1..=purges::RECORDS_MAX).rev()));
     machine.check();

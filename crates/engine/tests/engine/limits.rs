@@ -1,4 +1,4 @@
-//! Wide fan-outs and derived ids, before and after the edition that allows them.
+//! Wide fan-outs and derived ids, before and after the cluster version that allows them.
 
 use engine::event::{Action, ActionKind, CreateSubOrchestration, ScheduleTask};
 use engine::id::InstanceId;
@@ -16,19 +16,18 @@ fn activities(width: i32) -> Vec<Action> {
 }
 
 fn after_first_turn(cluster_version: u32, id: &str, actions: Vec<Action>) -> InstanceView {
-    let mut machine = Machine { edition: cluster_version, ..Machine::led(Memory::Keeps) };
+    let mut machine = Machine { cluster_version, ..Machine::led(Memory::Keeps) };
     machine.apply(start(id, "1"));
     let id = InstanceId::parse(id).unwrap();
     let first = turn(&mut machine, &id, usize::MAX);
     let command = Some(completion(&machine, &first, actions));
-    let entry =
-        engine::partition::command::Entry { at: machine.at.into(), edition: cluster_version, command };
+    let entry = engine::partition::command::Entry { at: machine.at.into(), cluster_version, command };
     machine.id.index += 1;
-    // `Machine::apply` loads the rows that the current edition needs, which differ here.
+    // `Machine::apply` loads the rows that the current cluster version needs, which differ here.
     while let Err(needs) = engine::partition::try_apply(&mut machine.rows, machine.id, &entry) {
         machine.load(&needs);
     }
-    machine.ask(|rows| view::instance(rows, &id, false)).unwrap()
+    machine.submit(|rows| view::instance(rows, &id, false)).unwrap()
 }
 
 /// Runs a fan-out with a cold cache. Returns the passes over its first turn and the bytes written in all.

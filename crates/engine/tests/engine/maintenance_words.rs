@@ -57,8 +57,8 @@ pub(crate) fn operation(line: &str) -> Operation {
 
 pub(crate) fn show(machine: &mut Machine) -> String {
     let Maintenance { freezes, config, progress, barrier, snapshot_wanted, .. } =
-        machine.ask(maintenance::maintenance);
-    let parked = machine.ask(|rows| maintenance::parked_messages(rows, ParkedId::default())).len();
+        machine.submit(maintenance::maintenance);
+    let parked = machine.submit(|rows| maintenance::parked_messages(rows, ParkedId::default())).len();
     format!(
         "freezes={freezes:?} url={:?} archive={:?} upto={} barrier={barrier} snapshot_wanted={snapshot_wanted} parked={parked}\n",
         config.url, config.archive, progress.upto

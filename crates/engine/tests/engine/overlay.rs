@@ -84,7 +84,7 @@ impl Replica {
 
     fn apply(&mut self, term: u64, entry: &Entry) {
         let mut model = self.models.last().unwrap().clone();
-        (model.id.term, model.at, model.edition) = (term, entry.at.into(), entry.edition);
+        (model.id.term, model.at, model.cluster_version) = (term, entry.at.into(), entry.cluster_version);
         let (expected, _) = model.apply(entry.command.clone().unwrap());
         let effects = loop {
             match try_apply(&mut self.rows, model.id, entry) {

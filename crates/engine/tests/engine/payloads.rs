@@ -97,7 +97,7 @@ pub(crate) fn start(instance: &str, input: &str) -> Command {
 pub(crate) fn turn(machine: &mut Machine, id: &InstanceId, bytes_max: usize) -> view::Turn {
     let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: machine.id.term };
     let now = machine.at;
-    machine.ask(|rows| view::turn(rows, id, epoch, now, bytes_max)).unwrap()
+    machine.submit(|rows| view::turn(rows, id, epoch, now, bytes_max)).unwrap()
 }
 
 pub(crate) fn answer(machine: &mut Machine, turn: &view::Turn, actions: Vec<Action>) -> WriteSet {

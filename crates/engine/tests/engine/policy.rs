@@ -7,7 +7,8 @@ use engine::catalog::drills::{Drill, DrillStep};
 use engine::catalog::recovery::{DataLossHandler, RecoveryPolicy, SetRecoveryPolicy};
 use engine::catalog::{
     self, AdminOp, ApplyPlan, Approve, Audited, Command, CreateHub, DeleteHub, Guard, HubView, IdReuse,
-    Outcome, RaiseEdition, RecordAuditEvent, Refusal, RemoveHub, Scratch, SetClusterSettings, SetLimits,
+    Outcome, RaiseClusterVersion, RecordAuditEvent, Refusal, RemoveHub, Scratch, SetClusterSettings,
+    SetLimits,
 };
 
 use crate::drills::{Catalog, SCRATCH, audited, begin, create};
@@ -18,8 +19,8 @@ const BOTH: Command = Command::SetClusterSettings(SetClusterSettings { lock: 1, 
 
 impl Catalog {
     /// A catalog whose hub `orders` has inherited a default backup of 7 days.
-    fn guarded(edition: u32, settings: Command) -> Self {
-        let mut catalog = Self::at_edition(edition);
+    fn guarded(cluster_version: u32, settings: Command) -> Self {
+        let mut catalog = Self::at_cluster_version(cluster_version);
         assert_eq!(catalog.plan(&[backup("", "a", 7), create("orders"), settings]), None);
         catalog.now += 1;
         catalog
@@ -148,8 +149,10 @@ fn a_plan_is_judged_by_the_approval_rule_before_it() {
 
 #[test]
 fn a_refused_plan_is_audited_from_version_6() {
-    for (edition, verb, outcome) in [(5, "set-charter", Outcome::Done), (6, "create-hub", Outcome::Refused)] {
-        let mut catalog = Catalog::guarded(edition, LOCK);
+    for (cluster_version, verb, outcome) in
+        [(5, "set-charter", Outcome::Done), (6, "create-hub", Outcome::Refused)]
+    {
+        let mut catalog = Catalog::guarded(cluster_version, LOCK);
         assert_eq!(catalog.plan(&[event("apply-plan"), create("orders")]), Some(Refusal::Exists));
         assert_eq!(catalog.last_event(), (verb.to_owned(), outcome));
     }
@@ -179,7 +182,7 @@ fn a_hub_that_is_only_named_like_a_scratch_hub_is_guarded_and_backed_up() {
 
 #[test]
 fn a_drill_cannot_reserve_the_target_of_a_running_restore() {
-    let mut catalog = Catalog::at_edition(6);
+    let mut catalog = Catalog::at_cluster_version(6);
     let job = RestoreJob {
         hub: CreateHub { name: SCRATCH.to_owned(), partitions: 1, ..CreateHub::default() },
         origin: Origin { lineage: 2, cut: vec![CutPoint::default()], ..Origin::default() },
@@ -191,9 +194,12 @@ fn a_drill_cannot_reserve_the_target_of_a_running_restore() {
 
 #[test]
 fn a_drill_of_version_5_still_owns_only_its_hub_after_the_upgrade() {
-    let (mut catalog, copy) = (Catalog::at_edition(5), format!("{SCRATCH}-copy"));
+    let (mut catalog, copy) = (Catalog::at_cluster_version(5), format!("{SCRATCH}-copy"));
     assert_eq!(catalog.plan(&[begin(SCRATCH).into(), create(SCRATCH), create(&copy), BOTH]), None);
-    assert_eq!(catalog.apply(Command::RaiseEdition(RaiseEdition { to: 6, nodes: Vec::new() })), None);
+    assert_eq!(
+        catalog.apply(Command::RaiseClusterVersion(RaiseClusterVersion { to: 6, nodes: Vec::new() })),
+        None
+    );
     let drill = catalog.read(0).drills.remove(0);
     assert_eq!([SCRATCH, &copy].map(|name| drill.owns(&catalog.hub(name))), [true, false]);
     assert_eq!(catalog.by_ann(Command::DeleteHub(DeleteHub { name: SCRATCH.to_owned() })), None);
@@ -219,7 +225,7 @@ fn reference_row(operation: &AdminOp) -> String {
     let cell = |guard, never: &str, always: &str| match guard {
         Guard::Never => never.to_owned(),
         Guard::Always => format!("**{always}**"),
-        Guard::Since(edition) => format!("**{always}** (since {edition})"),
+        Guard::Since(cluster_version) => format!("**{always}** (since {cluster_version})"),
     };
     let rules = operation.rules();
     let has_command = !AdminOp::OUTSIDE_CATALOG.contains(operation);
@@ -264,8 +270,8 @@ fn an_approval_ends_with_its_hub() {
 
 #[test]
 fn an_eleventh_approval_request_replaces_its_authors_oldest() {
-    for (edition, pending) in [(5, 1..11), (6, 3..13)] {
-        let mut catalog = Catalog::guarded(edition, APPROVAL);
+    for (cluster_version, pending) in [(5, 1..11), (6, 3..13)] {
+        let mut catalog = Catalog::guarded(cluster_version, APPROVAL);
         for number in 1..13 {
             let remove = Command::RemoveHub(RemoveHub { name: format!("hub{number}") });
             assert_eq!(catalog.by_ann(remove), Some(Refusal::NeedsApproval));

@@ -72,8 +72,8 @@ impl World {
         for (at, effect) in effects.iter().enumerate() {
             match effect {
                 Effect::OfferTurn { instance, .. } => {
-                    let turn = self.kept.ask(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
-                    let again = self.forgotten.ask(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
+                    let turn = self.kept.submit(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
+                    let again = self.forgotten.submit(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
                     assert_eq!(turn, again);
                     self.turns.extend(turn);
                 }
@@ -81,14 +81,14 @@ impl World {
                 Effect::OfferBatch { entity } => self.build_batch(entity),
                 Effect::FollowUp(command) => self.follow_ups.push(*command.clone()),
                 Effect::WithdrawTurn { instance } => {
-                    let turn = self.kept.ask(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
+                    let turn = self.kept.submit(|rows| view::turn(rows, instance, epoch, now, 4 << 20));
                     let mut later = effects.iter().skip(at);
                     let is_offered_again = later
                         .any(|it| matches!(it, Effect::OfferTurn { instance: of, .. } if of == instance));
                     assert!(is_offered_again || turn.is_none(), "{instance} has a turn that was withdrawn");
                 }
                 Effect::WithdrawActivity { activity } => {
-                    let open = self.kept.ask(|rows| view::activity(rows, activity));
+                    let open = self.kept.submit(|rows| view::activity(rows, activity));
                     assert!(open.is_none(), "{activity:?} is open and was withdrawn");
                 }
                 Effect::Reply(_)
@@ -229,7 +229,7 @@ impl World {
             return None;
         }
         let key = self.activities.swap_remove(self.dice.below(self.activities.len()));
-        let task = self.kept.ask(|rows| view::activity(rows, &key))?;
+        let task = self.kept.submit(|rows| view::activity(rows, &key))?;
         let failure = self.dice.chance(30).then(|| FailureDetails::new("Broken", "no".to_owned()));
         Some(Command::CompleteActivity(CompleteActivity {
             activity: key,
@@ -245,7 +245,7 @@ impl World {
     /// Sends what is in the outbox, sometimes again, sometimes with a gap.
     fn deliver(&mut self) -> Option<Command> {
         let limit = 1 + self.dice.below(20);
-        let messages = self.kept.ask(|rows| view::outbox(rows, PartitionId(0), 0, limit));
+        let messages = self.kept.submit(|rows| view::outbox(rows, PartitionId(0), 0, limit));
         let skip = usize::from(self.dice.chance(10) && messages.len() > 1);
         let first = messages.get(skip)?.0;
         let messages = messages.into_iter().skip(skip).map(|(_, message)| message).collect();
@@ -317,7 +317,7 @@ impl World {
 
     fn stuck(&mut self) -> Option<Command> {
         let id = InstanceId::parse(self.dice.pick::<&str>(&IDS)).unwrap();
-        let view = self.kept.ask(|rows| view::instance(rows, &id, true))?;
+        let view = self.kept.submit(|rows| view::instance(rows, &id, true))?;
         let activity = if self.dice.chance(50) { self.activities.last().cloned() } else { None };
         let instance = activity.as_ref().map_or(id.as_str().to_owned(), |key| key.instance.to_string());
         let execution = view.execution;
@@ -353,8 +353,9 @@ impl World {
         let mut after: Option<InstanceId> = None;
         let mut waiting = BTreeSet::new();
         loop {
-            let page =
-                self.kept.ask(|rows| view::instances(rows, &InstancesFilter::default(), after.as_ref(), 3));
+            let page = self
+                .kept
+                .submit(|rows| view::instances(rows, &InstancesFilter::default(), after.as_ref(), 3));
             waiting.extend(
                 page.instances.into_iter().filter(|i| i.waiting == Waiting::Worker).map(|i| i.instance),
             );
@@ -373,17 +374,17 @@ impl World {
             })
             .collect();
         let filter = EntitiesFilter { kind: view::EntitiesKind::All, ..EntitiesFilter::default() };
-        let entities = self.kept.ask(|rows| view::entities(rows, &filter, None, 100)).entities;
+        let entities = self.kept.submit(|rows| view::entities(rows, &filter, None, 100)).entities;
         let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: self.kept.id.term };
         for entity in entities {
-            let batch = self.kept.ask(|rows| view::batch(rows, &entity.entity, epoch));
+            let batch = self.kept.submit(|rows| view::batch(rows, &entity.entity, epoch));
             assert_eq!(batch.is_some(), offered.contains(&entity.entity), "{entity:?}");
         }
         let sends = found.iter().any(|effect| matches!(effect, Effect::Send { .. }));
-        let messages = self.kept.ask(|rows| view::outbox(rows, PartitionId(0), 0, 1));
+        let messages = self.kept.submit(|rows| view::outbox(rows, PartitionId(0), 0, 1));
         assert_eq!(sends, !messages.is_empty());
         for key in &self.activities {
-            let open = self.kept.ask(|rows| view::activity(rows, key)).is_some();
+            let open = self.kept.submit(|rows| view::activity(rows, key)).is_some();
             let listed = found
                 .iter()
                 .any(|effect| matches!(effect, Effect::OfferActivity { activity, .. } if activity == key));
@@ -407,7 +408,7 @@ impl World {
         let filter = InstancesFilter { statuses: statuses.to_vec(), ..InstancesFilter::default() };
         let (mut found, mut after) = (Vec::new(), None);
         loop {
-            let page = self.kept.ask(|rows| view::instances(rows, &filter, after.as_ref(), limit));
+            let page = self.kept.submit(|rows| view::instances(rows, &filter, after.as_ref(), limit));
             found.extend(page.instances);
             after = page.next;
             if after.is_none() {
@@ -443,7 +444,7 @@ impl World {
             }
             let page = self
                 .kept
-                .ask(|rows| view::instances(rows, &InstancesFilter::default(), None, 1_000))
+                .submit(|rows| view::instances(rows, &InstancesFilter::default(), None, 1_000))
                 .instances;
             for view in &page {
                 let instance = view.instance.as_str().to_owned();
@@ -467,7 +468,7 @@ impl World {
     fn finish(&mut self, effect: &Effect) {
         match effect {
             Effect::OfferActivity { activity, .. } => {
-                let Some(task) = self.kept.ask(|rows| view::activity(rows, activity)) else { return };
+                let Some(task) = self.kept.submit(|rows| view::activity(rows, activity)) else { return };
                 let epoch = self.kept.epoch();
                 let activity = activity.clone();
                 let (execution, task) = (task.execution.to_string(), task.task);
@@ -576,7 +577,7 @@ fn a_fan_out_of_ten_thousand_is_linear() {
     let answer = |machine: &mut Machine, actions: Vec<Action>| {
         let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: 1 };
         let now = machine.at;
-        let turn = machine.ask(|rows| view::turn(rows, &id, epoch, now, 4 << 20)).unwrap();
+        let turn = machine.submit(|rows| view::turn(rows, &id, epoch, now, 4 << 20)).unwrap();
         let command = CompleteOrchestrationTurn {
             instance: "fan".to_owned(),
             execution: turn.execution.to_string(),
@@ -620,7 +621,7 @@ fn relations_break_only_if_messages_are_lost() {
     let scan = |mut machine: Machine| {
         let (mut all, mut next) = (Vec::new(), Some(bytes::Bytes::new()));
         while let Some(cursor) = next {
-            let page = machine.ask(|rows| facts(rows, &cursor));
+            let page = machine.submit(|rows| facts(rows, &cursor));
             all.extend(page.facts);
             next = page.next;
         }

@@ -16,8 +16,8 @@ const ENTITIES: [&str; 3] = ["@counter@a", "@counter@b", "@lock@1"];
 impl World {
     pub(crate) fn build_batch(&mut self, entity: &EntityId) {
         let epoch = Epoch { lineage: Lineage(LINEAGE), lease: LeaseEpoch(1), term: self.kept.id.term };
-        let batch = self.kept.ask(|rows| view::batch(rows, entity, epoch));
-        assert_eq!(batch, self.forgotten.ask(|rows| view::batch(rows, entity, epoch)));
+        let batch = self.kept.submit(|rows| view::batch(rows, entity, epoch));
+        assert_eq!(batch, self.forgotten.submit(|rows| view::batch(rows, entity, epoch)));
         self.batches.extend(batch);
     }
 

@@ -115,7 +115,7 @@ fn sender() -> Machine {
 #[test]
 fn tail_messages_that_the_peer_may_have_are_parked_until_resent_or_dropped() {
     let mut machine = sender();
-    let own = Cursors { committed: 2, ..machine.ask(maintenance::cursors)[0] };
+    let own = Cursors { committed: 2, ..machine.submit(maintenance::cursors)[0] };
     let peer = |received| Cursors { received, ..Cursors::default() };
     assert_eq!(ChannelRepair::between(own, peer(2), Loss::Possible), None);
     assert_eq!(ChannelRepair::between(own, peer(4), Loss::Impossible), None);
@@ -125,15 +125,15 @@ fn tail_messages_that_the_peer_may_have_are_parked_until_resent_or_dropped() {
             .into(),
     );
 
-    let parked = machine.ask(|rows| maintenance::parked_messages(rows, ParkedId::default()));
+    let parked = machine.submit(|rows| maintenance::parked_messages(rows, ParkedId::default()));
     assert_eq!(Vec::from_iter(parked.iter().map(|it| (it.id.sequence, &*it.target))), [(3, "d"), (4, "e")]);
     for (id, resend) in [(parked[0].id, true), (parked[0].id, true), (parked[1].id, false)] {
         machine.apply(Operation::ResolveParked(ResolveParked { id, resend }).into());
         machine.check();
     }
-    let cursors = machine.ask(maintenance::cursors)[0];
+    let cursors = machine.submit(maintenance::cursors)[0];
     assert_eq!((cursors.acknowledged, cursors.sent), (6, 7));
-    assert_eq!(machine.ask(|rows| maintenance::parked_messages(rows, ParkedId::default())), []);
+    assert_eq!(machine.submit(|rows| maintenance::parked_messages(rows, ParkedId::default())), []);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn only_the_new_lineage_of_a_recovered_peer_moves_the_cursors() {
             upto: 1,
             ..Default::default()
         }));
-        let cursors = machine.ask(maintenance::cursors)[0];
+        let cursors = machine.submit(maintenance::cursors)[0];
         assert_eq!((cursors.received, cursors.acknowledged), (moved, moved), "lineage {from_lineage}");
     }
 }

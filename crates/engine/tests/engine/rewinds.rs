@@ -20,7 +20,7 @@ pub(crate) fn command(words: &Words, request: Option<RequestId>) -> Rewind {
 }
 
 pub(crate) fn preview(machine: &mut Machine, words: &Words) -> String {
-    let preview = machine.ask(|rows| rewind_preview::preview(rows, &command(words, None)));
+    let preview = machine.submit(|rows| rewind_preview::preview(rows, &command(words, None)));
     let steps =
         preview.steps.iter().map(|it| format!("{} {} {:?}: {:?}\n", it.event, it.kind, it.name, it.fate()));
     steps

@@ -87,19 +87,19 @@ fn reply(effects: &Effects) -> Option<&Reply> {
 #[test]
 fn a_partition_refuses_schedules_beyond_its_limit() {
     let mut machine = Machine::led(Memory::Keeps);
-    let mut ask = |text: String| {
+    let mut submit = |text: String| {
         let words = Words::parse(&text);
         let (effects, _) = machine.apply(command(&words, None, Moment::default()));
         reply(&effects).cloned()
     };
     for number in 0..SCHEDULES_MAX {
-        assert_eq!(ask(format!("schedule s{number} create")), Some(Reply::Done));
+        assert_eq!(submit(format!("schedule s{number} create")), Some(Reply::Done));
     }
     let full = Some(Reply::Refused(Refusal::TooManySchedules));
-    assert_eq!(ask("schedule one-more create".to_owned()), full);
-    assert_eq!(ask("schedule s7 every=90".to_owned()), Some(Reply::Done), "a change is no new one");
-    assert_eq!(ask("unschedule s7".to_owned()), Some(Reply::Done));
-    assert_eq!(ask("schedule one-more create".to_owned()), Some(Reply::Done));
+    assert_eq!(submit("schedule one-more create".to_owned()), full);
+    assert_eq!(submit("schedule s7 every=90".to_owned()), Some(Reply::Done), "a change is no new one");
+    assert_eq!(submit("unschedule s7".to_owned()), Some(Reply::Done));
+    assert_eq!(submit("schedule one-more create".to_owned()), Some(Reply::Done));
     machine.check();
 }
 
@@ -109,6 +109,6 @@ fn a_schedule_records_when_it_was_triggered() {
     for text in ["schedule a create", "trigger a"] {
         machine.apply(command(&Words::parse(text), None, Moment::default()));
     }
-    let view = machine.ask(|rows| engine::partition::schedules::schedule(rows, "a")).unwrap();
+    let view = machine.submit(|rows| engine::partition::schedules::schedule(rows, "a")).unwrap();
     assert_eq!((view.triggered, view.fired), (Some(view.updated), None));
 }

@@ -84,7 +84,7 @@ impl Script {
                 String::new()
             }
             "edition" => {
-                self.machine.edition = words.at(1).parse().unwrap();
+                self.machine.cluster_version = words.at(1).parse().unwrap();
                 String::new()
             }
             "export" => self.exported.export(&mut self.machine, words.id()),
@@ -101,15 +101,15 @@ impl Script {
             "deliver" => self.deliver(&words),
             "outbox" => self.outbox(),
             "schedules" => schedules::schedules(
-                &self.machine.ask(|rows| engine::partition::schedules::schedules(rows, None, 100)),
+                &self.machine.submit(|rows| engine::partition::schedules::schedules(rows, None, 100)),
             ),
             "due" => schedules::schedules(
-                &self.machine.ask(|rows| engine::partition::schedules::due(rows, None, 100)),
+                &self.machine.submit(|rows| engine::partition::schedules::due(rows, None, 100)),
             ),
             "events" | "letters" | "standing" => self.feed(&words),
             "singleton" => {
                 let now = self.machine.at;
-                let held = self.machine.ask(|rows| singletons::singleton(rows, words.id(), now));
+                let held = self.machine.submit(|rows| singletons::singleton(rows, words.id(), now));
                 held.map_or_else(
                     || "nobody\n".to_owned(),
                     |held| format!("{} as {:x} until {}\n", held.holder, held.number, held.until.seconds),
@@ -154,7 +154,7 @@ impl Script {
     fn remember(&mut self, effect: &Effect) {
         match effect {
             Effect::OfferActivity { activity, .. } => {
-                let task = self.machine.ask(|rows| view::activity(rows, activity));
+                let task = self.machine.submit(|rows| view::activity(rows, activity));
                 if let Some(task) = task {
                     let epoch = self.machine.epoch();
                     self.activities.push((activity.clone(), task.task, task.execution.to_string(), epoch));
@@ -228,7 +228,7 @@ impl Script {
             "stuck" => self.stuck(words),
             "force" => {
                 let id = InstanceId::parse(&instance).unwrap();
-                let found = self.machine.ask(|rows| view::instance(rows, &id, false));
+                let found = self.machine.submit(|rows| view::instance(rows, &id, false));
                 let execution = found.map(|view| view.execution).unwrap_or_default();
                 Command::ForceTerminate(ForceTerminate { instance, execution })
             }
@@ -253,15 +253,15 @@ impl Script {
     }
 
     fn of_schedules(&mut self, words: &Words) -> Command {
-        let known = self.machine.ask(|rows| engine::partition::schedules::schedule(rows, words.id()));
+        let known = self.machine.submit(|rows| engine::partition::schedules::schedule(rows, words.id()));
         schedules::command(words, known.as_ref(), self.machine.at.into())
     }
 
     fn hand_out(&mut self, id: &str) -> String {
-        let epoch = Epoch { term: self.machine.id.term, ..self.machine.ask(view::meta).epoch };
+        let epoch = Epoch { term: self.machine.id.term, ..self.machine.submit(view::meta).epoch };
         let instance = InstanceId::parse(id).unwrap();
         let now = self.machine.at;
-        let Some(turn) = self.machine.ask(|rows| view::turn(rows, &instance, epoch, now, 4 << 20)) else {
+        let Some(turn) = self.machine.submit(|rows| view::turn(rows, &instance, epoch, now, 4 << 20)) else {
             return "no turn\n".to_owned();
         };
         let mut output = format!("turn {} at {}, delivers {}\n", turn.turn, turn.started_at, turn.delivered);
@@ -316,9 +316,9 @@ impl Script {
     }
 
     fn hand_out_batch(&mut self, id: &str) -> String {
-        let epoch = Epoch { term: self.machine.id.term, ..self.machine.ask(view::meta).epoch };
+        let epoch = Epoch { term: self.machine.id.term, ..self.machine.submit(view::meta).epoch };
         let entity = EntityId::parse(id).unwrap();
-        let Some(batch) = self.machine.ask(|rows| view::batch(rows, &entity, epoch)) else {
+        let Some(batch) = self.machine.submit(|rows| view::batch(rows, &entity, epoch)) else {
             return "no batch\n".to_owned();
         };
         let state = batch.state.clone().unwrap_or_else(|| "(none)".to_owned());
@@ -363,7 +363,7 @@ impl Script {
 
     fn show_entity(&mut self, id: &str) -> String {
         let id = EntityId::parse(id).unwrap();
-        match self.machine.ask(|rows| view::entity(rows, &id, true)) {
+        match self.machine.submit(|rows| view::entity(rows, &id, true)) {
             Some(view) => entity_words::entity(&view),
             None => "no such entity\n".to_owned(),
         }
@@ -378,7 +378,7 @@ impl Script {
         };
         let (mut output, mut after) = (String::new(), None);
         loop {
-            let page = self.machine.ask(|rows| view::entities(rows, &filter, after.as_ref(), 2));
+            let page = self.machine.submit(|rows| view::entities(rows, &filter, after.as_ref(), 2));
             page.entities.iter().for_each(|view| output.push_str(&entity_words::entity(view)));
             after = page.next;
             if after.is_none() {
@@ -388,7 +388,7 @@ impl Script {
     }
 
     fn locks(&mut self) -> String {
-        let locks = self.machine.ask(|rows| view::locks(rows, None, 100));
+        let locks = self.machine.submit(|rows| view::locks(rows, None, 100));
         let mut output: String = locks.iter().map(entity_words::locked).collect();
         for section in waits::circle(&locks) {
             writeln!(output, "in a circle: {}", entity_words::holder(section)).unwrap();
@@ -421,7 +421,7 @@ impl Script {
 
     fn stuck(&mut self, words: &Words) -> Command {
         let id = InstanceId::parse(words.id()).unwrap();
-        let found = self.machine.ask(|rows| view::instance(rows, &id, false));
+        let found = self.machine.submit(|rows| view::instance(rows, &id, false));
         let activity = (!words.at(2).is_empty()).then(|| self.remembered(words).0);
         Command::MarkStuck(MarkStuck {
             instance: words.id().to_owned(),
@@ -436,7 +436,7 @@ impl Script {
             self.delivered.clone().expect("something was delivered before")
         } else {
             let after = words.number("after", 0);
-            let messages = self.machine.ask(|rows| view::outbox(rows, PartitionId(0), after, 100));
+            let messages = self.machine.submit(|rows| view::outbox(rows, PartitionId(0), after, 100));
             let Some((first, _)) = messages.first() else { return "nothing to deliver\n".to_owned() };
             ReceiveMessages {
                 from: 0,
@@ -469,7 +469,7 @@ impl Script {
     }
 
     fn outbox(&mut self) -> String {
-        let messages = self.machine.ask(|rows| view::outbox(rows, PartitionId(0), 0, 100));
+        let messages = self.machine.submit(|rows| view::outbox(rows, PartitionId(0), 0, 100));
         messages
             .iter()
             .map(|(sequence, message)| format!("{sequence} {}\n", words::message(message)))
@@ -477,19 +477,19 @@ impl Script {
     }
 
     fn payloads(&mut self) -> String {
-        payloads::list(&self.machine.ask(|rows| view::payloads(rows, None, 100)))
+        payloads::list(&self.machine.submit(|rows| view::payloads(rows, None, 100)))
     }
 
     fn feed(&mut self, words: &Words) -> String {
         match words.verb() {
             "events" => {
                 let after = words.number("after", 0);
-                feed::events(&self.machine.ask(|rows| engine::partition::feed::events(rows, after, 100)))
+                feed::events(&self.machine.submit(|rows| engine::partition::feed::events(rows, after, 100)))
             }
             "letters" => feed::letters(
-                &self.machine.ask(|rows| engine::partition::feed::dead_letters(rows, words.id(), 0, 100)),
+                &self.machine.submit(|rows| engine::partition::feed::dead_letters(rows, words.id(), 0, 100)),
             ),
-            _ => feed::standing(&self.machine.ask(engine::partition::feed::standing)),
+            _ => feed::standing(&self.machine.submit(engine::partition::feed::standing)),
         }
     }
 
@@ -517,7 +517,7 @@ impl Script {
 
     fn show(&mut self, id: &str) -> String {
         let id = InstanceId::parse(id).unwrap();
-        match self.machine.ask(|rows| view::instance(rows, &id, true)) {
+        match self.machine.submit(|rows| view::instance(rows, &id, true)) {
             Some(view) => words::instance(&view),
             None => "no such instance\n".to_owned(),
         }
@@ -528,7 +528,7 @@ impl Script {
         let mut output = String::new();
         let mut cursor = Some(0);
         while let Some(at) = cursor {
-            let Some(page) = self.machine.ask(|rows| view::history(rows, &id, at, 3)) else {
+            let Some(page) = self.machine.submit(|rows| view::history(rows, &id, at, 3)) else {
                 return "no such instance\n".to_owned();
             };
             for recorded in page.events {
@@ -542,8 +542,8 @@ impl Script {
     }
 
     fn counts(&mut self) -> String {
-        let counts = self.machine.ask(view::counts);
-        let orphans = self.machine.ask(view::meta).orphans;
+        let counts = self.machine.submit(view::counts);
+        let orphans = self.machine.submit(view::meta).orphans;
         let by_status = StatusName::ALL.into_iter().filter_map(|status| {
             let count = counts.by_status.get(&status).copied().filter(|count| *count > 0)?;
             Some(format!("{status:?} {count}\n"))

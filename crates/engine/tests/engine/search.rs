@@ -40,7 +40,7 @@ fn time(number: i64) -> Timestamp {
 }
 
 fn populated() -> Machine {
-    let mut machine = Machine { edition: 4, ..Machine::led(Memory::Keeps) };
+    let mut machine = Machine { cluster_version: 4, ..Machine::led(Memory::Keeps) };
     for number in 0..INSTANCES {
         machine.at = time(number);
         let instance = format!("{number:05}");
@@ -62,7 +62,7 @@ fn populated() -> Machine {
 /// Compares pages and counts with the expected matches. Returns the rows read for the pages and for the count.
 #[track_caller]
 fn check(machine: &mut Machine, search: &Search, is_match: fn(&i64) -> bool) -> [usize; 2] {
-    let counts = machine.ask(view::counts);
+    let counts = machine.submit(view::counts);
     let expected = Vec::from_iter((0..INSTANCES).filter(is_match).map(|number| format!("{number:05}")));
     [Some(300), None].map(|limit| {
         let (mut ids, mut count, mut reads, mut after) = (Vec::new(), 0, 0, None::<InstanceId>);

@@ -28,7 +28,7 @@ pub(crate) struct Machine {
     pub(crate) id: LogId,
     pub(crate) at: Timestamp,
     /// The cluster version stamped on its entries.
-    pub(crate) edition: u32,
+    pub(crate) cluster_version: u32,
     /// The applied entries.
     pub(crate) log: Vec<(LogId, Entry)>,
 }
@@ -39,22 +39,28 @@ pub(crate) const LEASE: u64 = 1;
 impl Clone for Machine {
     /// The same partition with nothing in memory.
     fn clone(&self) -> Self {
-        let Self { rows: _, store, memory, id, at, edition, log: _ } = self;
-        Self { store: store.clone(), id: *id, at: *at, edition: *edition, ..Self::new(*memory) }
+        let Self { rows: _, store, memory, id, at, cluster_version, log: _ } = self;
+        Self {
+            store: store.clone(),
+            id: *id,
+            at: *at,
+            cluster_version: *cluster_version,
+            ..Self::new(*memory)
+        }
     }
 }
 
 impl Machine {
     pub(crate) fn new(memory: Memory) -> Self {
         let id = LogId { term: 1, index: 0 };
-        let (at, cluster_version) = (Timestamp::new(1_000, 0), engine::catalog::EDITION);
+        let (at, cluster_version) = (Timestamp::new(1_000, 0), engine::catalog::CLUSTER_VERSION);
         Self {
             rows: WorkingSet::new(),
             store: BTreeMap::new(),
             memory,
             id,
             at,
-            edition: cluster_version,
+            cluster_version,
             log: Vec::new(),
         }
     }
@@ -87,7 +93,7 @@ impl Machine {
     }
 
     /// Retries a query, loading rows, until none are missing.
-    pub(crate) fn ask<T>(&mut self, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
+    pub(crate) fn submit<T>(&mut self, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> T {
         for _ in 0..10_000 {
             match query(&self.rows) {
                 Ok(answer) => return answer,
@@ -100,7 +106,7 @@ impl Machine {
     /// How many attempts a query needs with a cold cache.
     pub(crate) fn rounds<T>(&self, query: impl Fn(&WorkingSet) -> Result<T, Needs>) -> usize {
         let count = std::cell::Cell::new(0);
-        self.clone().ask(|rows| {
+        self.clone().submit(|rows| {
             count.set(count.get() + 1);
             query(rows)
         });
@@ -123,18 +129,21 @@ impl Machine {
         self.id.index += 1;
         if let Some(command) = &command {
             let at = self.at;
-            self.ask(|rows| {
+            self.submit(|rows| {
                 let needs = partition::needs(command, at, rows);
                 if needs.is_empty() { Ok(()) } else { Err(needs) }
             });
         }
-        let entry = Entry { at: self.at.into(), edition: self.edition, command };
+        let entry = Entry { at: self.at.into(), cluster_version: self.cluster_version, command };
         let effects = loop {
             match partition::try_apply(&mut self.rows, self.id, &entry) {
                 Ok(effects) => break effects,
                 Err(needs) => {
-                    // `needs` answers for the current edition, and an older one may read other rows.
-                    assert!(self.edition < engine::catalog::EDITION, "{needs:?} were not announced");
+                    // `needs` answers for the current cluster version, and an older one may read other rows.
+                    assert!(
+                        self.cluster_version < engine::catalog::CLUSTER_VERSION,
+                        "{needs:?} were not announced"
+                    );
                     self.load(&needs);
                 }
             }
@@ -173,7 +182,7 @@ impl Machine {
         let mut found = Vec::new();
         let mut cursor = Some(Cursor::START);
         while let Some(at) = cursor {
-            let (effects, next) = self.ask(|rows| partition::outstanding(rows, at.clone()));
+            let (effects, next) = self.submit(|rows| partition::outstanding(rows, at.clone()));
             found.extend(effects);
             cursor = next;
         }
@@ -188,7 +197,7 @@ impl Machine {
     }
 
     pub(crate) fn digest(&mut self) -> u64 {
-        self.ask(view::meta).digest
+        self.submit(view::meta).digest
     }
 }
 

@@ -4,7 +4,7 @@ use engine::catalog::services::{AssignService, ChangeService, Definition, Servic
 use engine::catalog::upgrade::{
     BeginUpgrade, HOLD_VERB, Member, Phase, Progress, RaiseUnlessHeld, UpdateUpgrade, Upgrade,
 };
-use engine::catalog::{Audited, Command, RaiseEdition, RecordAuditEvent, cluster_settings};
+use engine::catalog::{Audited, Command, RaiseClusterVersion, RecordAuditEvent, cluster_settings};
 
 use crate::catalog::{Line, Machine, numbers};
 
@@ -31,7 +31,7 @@ fn command(line: &Line<'_>) -> Command {
             Command::Audited(Box::new(Audited { by: "ann".to_owned(), command, request: None }))
         }
         "raise" => {
-            let raise = RaiseEdition { to: line.small("to"), nodes: Vec::new() };
+            let raise = RaiseClusterVersion { to: line.small("to"), nodes: Vec::new() };
             Command::RaiseUnlessHeld(RaiseUnlessHeld { raise, checked: line.number("checked") })
         }
         "begin" => {
@@ -61,5 +61,9 @@ pub(crate) fn run(machine: &mut Machine, line: &Line<'_>) -> String {
         let assigned: Vec<u32> = it.assignments.iter().map(|it| it.version).collect();
         format!(" current={} assigned={assigned:?}", it.current)
     });
-    format!("{reply:?} edition={}{}\n", machine.see(cluster_settings).edition(), service.unwrap_or_default())
+    format!(
+        "{reply:?} edition={}{}\n",
+        machine.see(cluster_settings).cluster_version(),
+        service.unwrap_or_default()
+    )
 }

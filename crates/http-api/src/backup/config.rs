@@ -71,7 +71,7 @@ async fn change(
 ) -> Result<BackupChange, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let (service, layout) = (app.backup()?, app.node()?.layout().await?);
-    operations::backup::require_edition(service.node()).await?;
+    operations::backup::require_cluster_version(service.node()).await?;
     let operation = if spec.to.is_empty() { AdminOp::DisableBackup } else { AdminOp::EnableBackup };
     app.check_lock(operation, hub.as_deref().unwrap_or("*"), dry_run).await?;
     let current = match hub.as_ref().map(|name| find_hub(&layout, name)).transpose()? {

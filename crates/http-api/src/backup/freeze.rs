@@ -38,7 +38,7 @@ async fn freeze(
 ) -> Result<JsonBody<FreezeReceipt>, Problem> {
     app.allow(Action::Administer, Resource::Hub(&hub))?;
     let (service, applied) = (app.backup()?, !query.dry_run);
-    operations::backup::require_edition(service.node()).await?;
+    operations::backup::require_cluster_version(service.node()).await?;
     app.node()?.current_hub(&hub).await?;
     if applied {
         service.freeze(&hub, app.caller()?.name()).await.map_err(partly_applied)?;

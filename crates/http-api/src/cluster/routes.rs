@@ -131,7 +131,7 @@ async fn drain(
             return Ok(JsonBody(convert::node(found, &layout, &loads(&layout.placements))));
         }
         // A concurrent drain could take away the capacity that the check relied on.
-        let is_judged = !draining.force && layout.cluster_settings.edition() >= DRAIN_VERSION_SINCE;
+        let is_judged = !draining.force && layout.cluster_settings.cluster_version() >= DRAIN_VERSION_SINCE;
         let version = is_judged.then_some(layout.cluster_settings.version);
         let reply = set(&app, found.id, NodeState::Draining, version).await?;
         if reply != Reply::Refused(Refusal::PlanOutdated) {

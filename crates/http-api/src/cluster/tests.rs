@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::tests::Api;
 
-async fn ask(api: &Api, method: &str, path: &str) -> (u16, Value) {
+async fn submit(api: &Api, method: &str, path: &str) -> (u16, Value) {
     api.call(method, path, Value::Null).await
 }
 
@@ -43,16 +43,16 @@ fn health_of(layout: Layout, subject: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_are_found_by_number_and_by_name() {
     let api = Api::with_three_nodes().await;
-    let (status, list) = ask(&api, "GET", "/api/v1/nodes").await;
+    let (status, list) = submit(&api, "GET", "/api/v1/nodes").await;
     assert_eq!((status, list["nodes"].as_array().map(Vec::len)), (200, Some(3)));
     let expected = json!({
         "id": 1, "name": "n1", "state": "active", "witness": false, "address": "127.0.0.1:4003", "fault_domain": "/eu/a",
         "replicas": 3, "incarnation": 1, "site": "west", "joined_at": list["nodes"][0]["joined_at"]
     });
     for node in ["1", "n1"] {
-        assert_eq!(ask(&api, "GET", &format!("/api/v1/nodes/{node}")).await, (200, expected.clone()));
+        assert_eq!(submit(&api, "GET", &format!("/api/v1/nodes/{node}")).await, (200, expected.clone()));
     }
-    let (status, problem) = ask(&api, "GET", "/api/v1/nodes/n9").await;
+    let (status, problem) = submit(&api, "GET", "/api/v1/nodes/n9").await;
     assert_eq!((status, &problem["code"]), (404, &json!("OL-2060")));
 }
 
@@ -114,16 +114,16 @@ async fn a_lease_that_the_catalog_would_refuse_is_not_planned() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_is_drained_only_if_all_its_replicas_can_move() {
     let api = Api::with_three_nodes().await;
-    let (status, problem) = ask(&api, "POST", "/api/v1/nodes/n3/drain").await;
+    let (status, problem) = submit(&api, "POST", "/api/v1/nodes/n3/drain").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2062")));
     assert_eq!(
         nodes::check_drain_safe(&layout(), &layout().nodes[2]).unwrap_err().to_string(),
         "1 replicas could not leave n3, such as partition 0 of hub orders: \
          3 replicas need one node each, but only 2 of 3 nodes are eligible: \"n3\" is draining"
     );
-    let (status, node) = ask(&api, "POST", "/api/v1/nodes/n3/drain?force=true").await;
+    let (status, node) = submit(&api, "POST", "/api/v1/nodes/n3/drain?force=true").await;
     assert_eq!((status, &node["state"]), (200, &json!("draining")));
-    let (status, node) = ask(&api, "POST", "/api/v1/nodes/3/resume").await;
+    let (status, node) = submit(&api, "POST", "/api/v1/nodes/3/resume").await;
     assert_eq!((status, &node["state"]), (200, &json!("active")));
 }
 
@@ -145,13 +145,13 @@ async fn locked_cluster_accepts_a_drain_only_for_a_draining_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_holds_replicas_is_not_removed() {
     let api = Api::with_three_nodes().await;
-    let (status, problem) = ask(&api, "DELETE", "/api/v1/nodes/n1").await;
+    let (status, problem) = submit(&api, "DELETE", "/api/v1/nodes/n1").await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2061")));
     assert_eq!(problem["detail"], "3 replicas are placed on n1: the catalog, orders/0, orders/1");
     api.place(&[1, 2]).await;
-    assert_eq!(ask(&api, "DELETE", "/api/v1/nodes/n3").await.1["code"], "OL-2061", "its queue is unknown");
+    assert_eq!(submit(&api, "DELETE", "/api/v1/nodes/n3").await.1["code"], "OL-2061", "its queue is unknown");
     // A removal is refused if a leader reports its voters late.
-    until(async || ask(&api, "DELETE", "/api/v1/nodes/n3?force=true").await.1["state"] == "removed").await;
+    until(async || submit(&api, "DELETE", "/api/v1/nodes/n3?force=true").await.1["state"] == "removed").await;
 }
 
 #[test]
@@ -177,29 +177,29 @@ fn node_is_removed_once_no_partition_needs_it_and_its_queued_writes_are_sent() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_show_their_desired_placement() {
     let api = Api::with_three_nodes().await;
-    let (status, list) = ask(&api, "GET", "/api/v1/hubs/orders/partitions").await;
+    let (status, list) = submit(&api, "GET", "/api/v1/hubs/orders/partitions").await;
     assert_eq!((status, list["partitions"].as_array().map(Vec::len)), (200, Some(2)));
     let replicas = json!([{ "replica": 1, "node": 1, "node_name": "n1", "witness": false, "lag": 0 }]);
     let shown = json!({ "partition": 1, "version": 0, "first": [1], "replicas": replicas, "voters": [1], "leader": 1 });
     // Voters that are reported late are omitted.
-    until(async || ask(&api, "GET", "/api/v1/hubs/orders/partitions/1").await.1 == shown).await;
-    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/partitions/2").await.1["code"], "OL-2064");
-    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/partitions/x").await.1["code"], "OL-2023");
-    assert_eq!(ask(&api, "GET", "/api/v1/hubs/bills/partitions").await.1["code"], "OL-2001");
+    until(async || submit(&api, "GET", "/api/v1/hubs/orders/partitions/1").await.1 == shown).await;
+    assert_eq!(submit(&api, "GET", "/api/v1/hubs/orders/partitions/2").await.1["code"], "OL-2064");
+    assert_eq!(submit(&api, "GET", "/api/v1/hubs/orders/partitions/x").await.1["code"], "OL-2023");
+    assert_eq!(submit(&api, "GET", "/api/v1/hubs/bills/partitions").await.1["code"], "OL-2001");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_only_to_an_eligible_node() {
     let api = Api::with_three_nodes().await;
     let path = |partition: u32| format!("/api/v1/hubs/orders/partitions/{partition}/move-leader");
-    assert_eq!(ask(&api, "POST", &(path(0) + "?to=n1")).await.0, 200);
-    assert_eq!(ask(&api, "POST", &(path(0) + "?to=n9")).await.1["code"], "OL-2060");
-    assert_eq!(ask(&api, "POST", &path(0)).await.0, 400);
+    assert_eq!(submit(&api, "POST", &(path(0) + "?to=n1")).await.0, 200);
+    assert_eq!(submit(&api, "POST", &(path(0) + "?to=n9")).await.1["code"], "OL-2060");
+    assert_eq!(submit(&api, "POST", &path(0)).await.0, 400);
     for (path, why) in [
         (path(0) + "?to=n2", "n2 is unresponsive"),
         (path(1) + "?to=n2", "n2 has no replica of this partition; its replicas are on: n1"),
     ] {
-        let (status, problem) = ask(&api, "POST", &path).await;
+        let (status, problem) = submit(&api, "POST", &path).await;
         assert_eq!((status, &problem["code"], &problem["detail"]), (409, &json!("OL-2069"), &json!(why)));
     }
     let (mut layout, lease) =
@@ -425,7 +425,7 @@ async fn drain_is_not_applied_on_an_outdated_check() {
     let api = Api::with_three_nodes().await;
     api.place(&[1]).await;
     let checked = api.node.layout().await.unwrap().cluster_settings.version;
-    assert_eq!(ask(&api, "POST", "/api/v1/nodes/n2/drain").await.1["state"], "draining");
+    assert_eq!(submit(&api, "POST", "/api/v1/nodes/n2/drain").await.1["state"], "draining");
     let late = super::routes::set(&api.app, NodeId(3), NodeState::Draining, Some(checked)).await;
     assert_eq!(late.unwrap(), Reply::Refused(Refusal::PlanOutdated));
 }

@@ -79,7 +79,7 @@ async fn hold(
     // Reading first keeps the polls of standbys out of the log.
     let mut active = hub.active_process(partition).await?;
     if active.as_ref().is_none_or(|it| it.holder == holder) {
-        hub.ask_partition(partition, command(holder.clone(), new.seconds)).await?;
+        hub.submit_to_partition(partition, command(holder.clone(), new.seconds)).await?;
         active = hub.active_process(partition).await.map_err(|why| Problem::from(why).after_change())?;
     }
     let detail = match active {
@@ -108,7 +108,7 @@ async fn release(
     let holder = checked(query.holder, &codes::PARAMETER_INVALID)?;
     let hub = Box::pin(open_hub(&app, &hub, Action::Write)).await?;
     let partition = parse::partition_number(&hub, number)?;
-    hub.ask_partition(partition, command(holder, 0)).await?;
+    hub.submit_to_partition(partition, command(holder, 0)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

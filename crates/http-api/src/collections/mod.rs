@@ -24,7 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
 async fn open_hub(app: &App, name: &str, action: Action) -> Result<Arc<Hub>, Problem> {
     app.allow(action, Resource::Hub(name))?;
     let node = app.node()?;
-    if !node.catalog().has_edition(COLLECTIONS_SINCE).await? {
+    if !node.catalog().has_cluster_version(COLLECTIONS_SINCE).await? {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
     Ok(node.known_hub(name).await?)

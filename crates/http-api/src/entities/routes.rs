@@ -237,7 +237,7 @@ async fn delete(
         request: repeat.request,
         caller: app.caller()?.name().to_owned(),
     });
-    match app.api.ask(path.hub.clone(), path.id.as_instance().clone(), command).await? {
+    match app.api.submit(path.hub.clone(), path.id.as_instance().clone(), command).await? {
         Reply::Purged { count: 0 } => {
             let found = app.api.entity(path.hub, path.id.clone()).await?;
             found.map(|_| JsonBody(Purged { schema: SCHEMA, purged: 0 })).ok_or_else(|| not_found(&path.id))
@@ -252,7 +252,7 @@ async fn delete(
 
 async fn done(app: &App, path: EntityPath, command: Command) -> Result<JsonBody<Done>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, path.id.as_instance()))?;
-    let changed = match app.api.ask(path.hub, path.id.as_instance().clone(), command).await? {
+    let changed = match app.api.submit(path.hub, path.id.as_instance().clone(), command).await? {
         Reply::Done | Reply::Started { .. } | Reply::Purged { .. } => true,
         Reply::Unchanged => false,
         Reply::Refused(refusal) => return Err(refused_of(refusal, &path.id)),

@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 async fn scan(app: &App, hub: &Hub, id: &EntityId, from: Bytes) -> Result<SignalsPage, Problem> {
-    if !app.node()?.catalog().has_edition(STOP_SINCE).await? {
+    if !app.node()?.catalog().has_cluster_version(STOP_SINCE).await? {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
     let scan = SignalsScan { entity: id.as_str().to_owned(), from };
@@ -110,7 +110,7 @@ async fn stop(State(app): State<App>, path: EntityPath) -> Result<JsonBody<Done>
 
 async fn cancel(hub: &Hub, id: &EntityId, cancel: Vec<Bytes>) -> Result<bool, Problem> {
     let command = StopEntity { entity: id.as_str().to_owned(), request: None, cancel };
-    match hub.ask(id.as_instance(), Command::StopEntity(command)).await? {
+    match hub.submit(id.as_instance(), Command::StopEntity(command)).await? {
         Reply::Refused(refusal) => Err(refused_of(refusal, id)),
         reply => Ok(reply == Reply::Done),
     }

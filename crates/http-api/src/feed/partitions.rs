@@ -28,9 +28,9 @@ use crate::server_errors::unavailable;
 async fn of_each<T, A, Asked: Future<Output = Result<A, Unavailable>>>(
     hub: &Hub,
     items: impl Iterator<Item = T>,
-    ask: impl Fn(T) -> Asked,
+    submit: impl Fn(T) -> Asked,
 ) -> Result<Vec<A>, Problem> {
-    hub.bulk().run(bulk::each(items, ask)).await.and_then(|answers| answers).map_err(unavailable)
+    hub.bulk().run(bulk::each(items, submit)).await.and_then(|answers| answers).map_err(unavailable)
 }
 
 async fn standings(hub: &Hub) -> Result<Vec<FeedStatus>, Problem> {
@@ -163,7 +163,7 @@ pub(super) async fn resend(hub: &Hub, resend: Resend) -> Result<bool, Problem> {
     }
     let again = async |partition, numbers| {
         let command = ResendEvents { subscription: resend.subscription.clone(), request: None, numbers };
-        let asked = hub.ask_partition(partition, Command::ResendEvents(command)).await;
+        let asked = hub.submit_to_partition(partition, Command::ResendEvents(command)).await;
         Ok::<_, Problem>(asked.map_err(unavailable)? == Reply::Done)
     };
     let mut changed = false;

@@ -161,7 +161,7 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
         let instance = id.as_str().to_owned();
         (id, Command::Restart(Restart { instance, request: None, execution, recursive: false }))
     };
-    match app.api.ask(call.hub(), target.clone(), command).await? {
+    match app.api.submit(call.hub(), target.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &target).into()),
         _ => Ok(start::waited(&app, &call, target, timeout).await),
     }
@@ -200,7 +200,7 @@ fn app_of(caller: &Principal, call: &Call) -> Result<Option<String>, Problem> {
 
 async fn accepted(app: &App, call: &Call, id: InstanceId, command: Command) -> Result<StatusCode, Refused> {
     app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
-    match app.api.ask(call.hub(), id.clone(), command).await? {
+    match app.api.submit(call.hub(), id.clone(), command).await? {
         Reply::Refused(refusal) => Err(refused(refusal, &id).into()),
         // The instance is already in that state, or has finished.
         Reply::Unchanged => require_unfinished(app, call, &id).await.map(|()| StatusCode::ACCEPTED),

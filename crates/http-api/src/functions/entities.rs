@@ -167,7 +167,7 @@ async fn signaled(
     let (hub, id) = (call.hub(), entity(call)?);
     app.allow(Action::Write, Resource::Instance(&hub, id.as_instance()))?;
     let command = signal_command(app, &id, operation, input, (None, None, call.trace()));
-    match app.api.ask(hub, id.as_instance().clone(), command).await? {
+    match app.api.submit(hub, id.as_instance().clone(), command).await? {
         Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. } => {
             Ok(StatusCode::ACCEPTED)
         }

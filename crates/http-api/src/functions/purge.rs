@@ -161,7 +161,7 @@ async fn purge(app: &App, hub: String, id: InstanceId, only: Option<PurgeFilter>
     // A purge by filter is in the audit log, and would displace the records of purges by id.
     let caller = if only.is_none() { app.caller()?.name().to_owned() } else { String::new() };
     let command = Purge { instance: id.as_str().to_owned(), request: None, recursive: false, only, caller };
-    match app.api.ask(hub, id.clone(), Command::Purge(command)).await? {
+    match app.api.submit(hub, id.clone(), Command::Purge(command)).await? {
         Reply::Purged { count } => Ok(count),
         // It is queued.
         Reply::Done => Ok(1),

@@ -93,7 +93,7 @@ async fn begin(app: App, call: Call, id: InstanceId, content: Content) -> Result
         reuse: Some(finished_ones()),
         trace: call.trace(),
     });
-    if let Reply::Refused(refusal) = app.api.ask(hub.clone(), id.clone(), command).await? {
+    if let Reply::Refused(refusal) = app.api.submit(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id).into());
     }
     Ok(waited(&app, &call, id, timeout).await)

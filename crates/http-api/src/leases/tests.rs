@@ -58,7 +58,7 @@ async fn turn_back(api: &Api, cause: LeaseCause) {
 }
 
 /// Sends a request, and completes the move that it starts, if any.
-async fn ask(api: &Api, method: &str, path: &str, body: Value) -> (u16, Value) {
+async fn submit(api: &Api, method: &str, path: &str, body: Value) -> (u16, Value) {
     let mut response = Box::pin(api.call(method, path, body));
     tokio::select! {
         biased;
@@ -81,7 +81,7 @@ fn three_sites() -> LeaseStatus {
 async fn handover_receipt_records_the_source_and_cause() {
     let api = standby().await;
     let body = json!({ "to": "west", "by": "ann" });
-    let (status, moved) = ask(&api, "POST", MOVE, body).await;
+    let (status, moved) = submit(&api, "POST", MOVE, body).await;
     assert_eq!((status, &moved["go"]), (200, &json!(true)), "{moved}");
     let receipt = &moved["receipt"];
     assert_eq!(
@@ -89,10 +89,10 @@ async fn handover_receipt_records_the_source_and_cause() {
         (&json!("east"), &json!("west"), &json!("ann"))
     );
     assert_eq!((&receipt["epoch_before"], &receipt["epoch"]), (&json!(2), &json!(3)));
-    let (_, lease) = ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await;
+    let (_, lease) = submit(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await;
     assert_eq!((&lease["owner"], &lease["epoch"]), (&json!("west"), &json!(3)));
     assert_eq!(moved["lease"], lease, "beside the receipt is the lease as the move has left it");
-    let (_, changes) = ask(&api, "GET", "/api/v1/hubs/orders/lease/changes", Value::Null).await;
+    let (_, changes) = submit(&api, "GET", "/api/v1/hubs/orders/lease/changes", Value::Null).await;
     assert_eq!(changes["changes"].as_array().unwrap().last(), Some(receipt));
 }
 
@@ -100,17 +100,17 @@ async fn handover_receipt_records_the_source_and_cause() {
 async fn hub_is_handed_over_to_another_app_at_the_same_site() {
     let api = Api::with_three_nodes().await;
     let path = "/api/v1/hubs/orders/lease/move";
-    let (status, moved) = ask(&api, "POST", path, json!({ "app": "shop" })).await;
+    let (status, moved) = submit(&api, "POST", path, json!({ "app": "shop" })).await;
     assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")), "{moved}");
     assert_eq!((&moved["receipt"]["from_app"], &moved["receipt"]["to_app"]), (&Value::Null, &json!("shop")));
-    let (status, problem) = ask(&api, "POST", path, json!({ "app": "shop" })).await;
+    let (status, problem) = submit(&api, "POST", path, json!({ "app": "shop" })).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")));
     let detail = r#"cannot move orders to site "west", app "shop": it is at site "west", app "shop" already"#;
     assert_eq!(problem["detail"], detail);
-    let (_, moved) = ask(&api, "POST", path, json!({ "to": "east", "mode": "forced" })).await;
+    let (_, moved) = submit(&api, "POST", path, json!({ "to": "east", "mode": "forced" })).await;
     assert_eq!(moved["receipt"]["to_app"], "shop", "it keeps its app");
     let policy = json!({ "other_apps": "stand_by" });
-    let (_, lease) = ask(&api, "POST", POLICY, policy).await;
+    let (_, lease) = submit(&api, "POST", POLICY, policy).await;
     assert_eq!((&lease["app"], &lease["other_apps"]), (&json!("shop"), &json!("stand_by")));
 }
 
@@ -118,21 +118,21 @@ async fn hub_is_handed_over_to_another_app_at_the_same_site() {
 async fn dry_run_reports_blockers_and_changes_nothing() {
     let api = standby().await;
     let path = "/api/v1/hubs/orders/lease/move";
-    let (status, dry) = ask(&api, "POST", path, json!({ "to": "north", "mode": "dry_run" })).await;
+    let (status, dry) = submit(&api, "POST", path, json!({ "to": "north", "mode": "dry_run" })).await;
     assert_eq!((status, &dry["go"]), (200, &json!(false)));
     assert_eq!(dry["against"], json!([r#"none of the 1 nodes at site "north" is reachable"#]));
     assert_eq!(
         dry["notes"],
         json!([r#"1 of 2 partitions have no replica at site "north" and are led elsewhere"#])
     );
-    let (status, problem) = ask(&api, "POST", path, json!({ "to": "south" })).await;
+    let (status, problem) = submit(&api, "POST", path, json!({ "to": "south" })).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")));
     assert_eq!(
         problem["detail"],
         r#"cannot move orders to site "south": no node is at site "south"; the cluster has site "east", site "north", site "west""#
     );
-    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 2);
-    assert_eq!(ask(&api, "POST", path, json!({ "to": "north", "mode": "forced" })).await.0, 200);
+    assert_eq!(submit(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1["epoch"], 2);
+    assert_eq!(submit(&api, "POST", path, json!({ "to": "north", "mode": "forced" })).await.0, 200);
 }
 
 #[test]
@@ -171,12 +171,12 @@ async fn move_to_a_site_without_workers_needs_an_override() {
 
     let (api, path) = (standby().await, MOVE);
     worker::create(&*api.hub("orders").await, "a", api::Status::Pending).await;
-    let (_, dry) = ask(&api, "POST", path, json!({ "to": "west", "mode": "dry_run" })).await;
+    let (_, dry) = submit(&api, "POST", path, json!({ "to": "west", "mode": "dry_run" })).await;
     assert_eq!(dry["against"], json!([r#"no worker at site "west" handles orchestration "Order""#]));
     assert_eq!(dry["prospect"]["without_worker"][0], r#"orchestration "Order""#);
-    let (status, problem) = ask(&api, "POST", path, json!({ "to": "west" })).await;
+    let (status, problem) = submit(&api, "POST", path, json!({ "to": "west" })).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2065")), "what a dry run refuses is refused");
-    let (status, moved) = ask(&api, "POST", path, json!({ "to": "west", "mode": "forced" })).await;
+    let (status, moved) = submit(&api, "POST", path, json!({ "to": "west", "mode": "forced" })).await;
     assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")));
     assert!(api.audit_log().await.contains("force-lease"));
 }
@@ -185,10 +185,10 @@ async fn move_to_a_site_without_workers_needs_an_override() {
 async fn move_from_a_named_site_does_not_take_the_hub_from_another() {
     let (api, path) = (standby().await, "/api/v1/hubs/orders/lease/move");
     let release = |from: &str| json!({ "release": true, "from": from, "mode": "forced" });
-    let (status, problem) = ask(&api, "POST", path, release("north")).await;
+    let (status, problem) = submit(&api, "POST", path, release("north")).await;
     let why = r#"orders is not at site "north": its owner is site "east""#;
     assert_eq!((status, &problem["detail"]), (409, &json!(why)));
-    let (status, moved) = ask(&api, "POST", path, release("east")).await;
+    let (status, moved) = submit(&api, "POST", path, release("east")).await;
     assert_eq!((status, &moved["receipt"]["to"]), (200, &json!("west")), "{moved}");
 }
 
@@ -226,7 +226,7 @@ async fn makeprimary_returns_after_the_takeover_or_reports_its_blockers() {
         tokio::join!(api.call("POST", MAKE_PRIMARY, Value::Null), turn_back(&api, LeaseCause::GivenUp));
     assert_eq!((status, &problem["code"]), (400, &json!("OL-2066")));
     for _ in 0..2 {
-        assert_eq!(ask(&api, "POST", MAKE_PRIMARY, Value::Null).await.0, 200);
+        assert_eq!(submit(&api, "POST", MAKE_PRIMARY, Value::Null).await.0, 200);
         let lease = lease_of(&api).await;
         assert_eq!((lease.owner.as_str(), lease.epoch), ("west", 5));
     }
@@ -252,13 +252,13 @@ async fn makeprimary_waits_only_for_a_move_to_this_site() {
 async fn omitted_policy_fields_are_unchanged() {
     let api = standby().await;
     let path = "/api/v1/hubs/orders/lease/policy";
-    ask(&api, "POST", path, json!({ "preferred": "west" })).await;
-    let (_, lease) = ask(&api, "POST", path, json!({ "failover_paused_for": "1h" })).await;
+    submit(&api, "POST", path, json!({ "preferred": "west" })).await;
+    let (_, lease) = submit(&api, "POST", path, json!({ "failover_paused_for": "1h" })).await;
     assert_eq!(lease["preferred"], "west");
     assert!(lease["failover_paused_until"].as_str().unwrap().starts_with("2026-01-01T01:"), "{lease}");
-    let (_, dry) = ask(&api, "POST", path, json!({ "failover_paused_for": "0", "dry_run": true })).await;
+    let (_, dry) = submit(&api, "POST", path, json!({ "failover_paused_for": "0", "dry_run": true })).await;
     assert_eq!(dry["failover_paused_until"], Value::Null);
-    assert_eq!(ask(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1, lease);
+    assert_eq!(submit(&api, "GET", "/api/v1/hubs/orders/lease", Value::Null).await.1, lease);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -282,18 +282,18 @@ async fn lease_operations_work_in_both_ownership_modes() {
         let api = standby().await;
         let path = |verb: &str| format!("/api/v1/hubs/orders/lease{verb}");
         let policy = json!({ "ownership": ownership });
-        assert_eq!(ask(&api, "POST", &path("/policy"), policy).await.0, 200);
+        assert_eq!(submit(&api, "POST", &path("/policy"), policy).await.0, 200);
         for body in [
             json!({ "to": "west" }),
             json!({ "app": "shop" }),
             json!({ "to": "east", "app": "", "mode": "forced" }),
         ] {
-            let (status, moved) = ask(&api, "POST", &path("/move"), body).await;
+            let (status, moved) = submit(&api, "POST", &path("/move"), body).await;
             assert_eq!(status, 200, "{ownership}: {moved}");
         }
-        let (_, list) = ask(&api, "GET", &path("/changes"), Value::Null).await;
+        let (_, list) = submit(&api, "GET", &path("/changes"), Value::Null).await;
         assert_eq!(list["changes"].as_array().unwrap().last().unwrap()["from_app"], "shop");
-        let (status, problem) = ask(&api, "DELETE", &path("/move"), Value::Null).await;
+        let (status, problem) = submit(&api, "DELETE", &path("/move"), Value::Null).await;
         let message = r#"orders has no move in progress: its owner is site "east""#;
         assert_eq!((status, &problem["detail"]), (409, &json!(message)));
     }
@@ -304,10 +304,10 @@ async fn activities_are_placed_by_name() {
     let api = standby().await;
     let path = "/api/v1/hubs/orders/lease/policy";
     let wanted = json!({ "mail": "every-site", "print": "site=west" });
-    ask(&api, "POST", path, json!({ "activities": wanted })).await;
-    let (_, lease) = ask(&api, "POST", path, json!({ "activities": { "mail": "prefer-owner" } })).await;
+    submit(&api, "POST", path, json!({ "activities": wanted })).await;
+    let (_, lease) = submit(&api, "POST", path, json!({ "activities": { "mail": "prefer-owner" } })).await;
     assert_eq!(lease["activities"], json!({ "mail": "prefer-owner", "print": "site=west" }));
-    let (status, problem) = ask(&api, "POST", path, json!({ "activities": { "mail": "moon" } })).await;
+    let (status, problem) = submit(&api, "POST", path, json!({ "activities": { "mail": "moon" } })).await;
     assert_eq!((status, &problem["code"]), (422, &json!("OL-2021")), "{problem}");
 }
 
@@ -315,13 +315,13 @@ async fn activities_are_placed_by_name() {
 async fn failback_is_approved_in_the_callers_name_and_only_if_proposed() {
     let path = "/api/v1/hubs/orders/lease/approve";
     let api = standby().await;
-    let (status, problem) = ask(&api, "POST", path, Value::Null).await;
+    let (status, problem) = submit(&api, "POST", path, Value::Null).await;
     assert_eq!((status, &problem["code"]), (409, &json!("OL-2078")), "{problem}");
     let fail_back = json!({ "stable_seconds": 60, "times_a_day": 1, "approved_first": true });
-    ask(&api, "POST", POLICY, json!({ "preferred": "west", "fail_back": fail_back })).await;
+    submit(&api, "POST", POLICY, json!({ "preferred": "west", "fail_back": fail_back })).await;
     let Lease { hub, version, .. } = lease_of(&api).await;
     api.commit(Command::NoteReturn(NoteReturn { hub, version, ..NoteReturn::default() })).await;
-    let (status, lease) = ask(&api, "POST", path, Value::Null).await;
+    let (status, lease) = submit(&api, "POST", path, Value::Null).await;
     assert_eq!((status, &lease["returning"]["approved_by"]), (200, &json!("local")), "{lease}");
 }
 
@@ -335,7 +335,7 @@ async fn a_site_that_was_mistyped_is_named_by_a_dry_run_and_by_a_plan() {
         ("cluster/apply", planned(json!({ "grants": [{ "site": "wset" }] }))),
         ("cluster/apply", planned(json!({ "activities": { "print": "site=wset" } }))),
     ] {
-        let (status, problem) = ask(&api, "POST", &format!("/api/v1/{path}"), body).await;
+        let (status, problem) = submit(&api, "POST", &format!("/api/v1/{path}"), body).await;
         let why = problem["detail"].as_str().unwrap_or_default();
         assert!(
             status == 422 && why.starts_with(r#"no node that could lead is at site "wset""#),
@@ -348,17 +348,17 @@ async fn a_site_that_was_mistyped_is_named_by_a_dry_run_and_by_a_plan() {
 async fn a_drained_site_is_not_given_the_hub_until_it_is_resumed() {
     let api = standby().await;
     let (policy, to_west) = ("/api/v1/hubs/orders/lease/policy", json!({ "to": "west", "mode": "dry_run" }));
-    let (status, problem) = ask(&api, "POST", policy, json!({ "drain": "wset" })).await;
+    let (status, problem) = submit(&api, "POST", policy, json!({ "drain": "wset" })).await;
     let why = r#"no node is at site "wset"; known sites: "east", "north", "west""#;
     assert_eq!((status, &problem["detail"]), (422, &json!(why)));
-    let (_, lease) = ask(&api, "POST", policy, json!({ "drain": "west" })).await;
+    let (_, lease) = submit(&api, "POST", policy, json!({ "drain": "west" })).await;
     assert_eq!(lease["drained"], json!(["west"]));
-    let (_, dry) = ask(&api, "POST", MOVE, to_west.clone()).await;
+    let (_, dry) = submit(&api, "POST", MOVE, to_west.clone()).await;
     let why = r#"site "west" is drained; run `outlast lease resume west` first"#;
     assert_eq!((&dry["go"], &dry["against"]), (&json!(false), &json!([why])));
-    let (_, lease) = ask(&api, "POST", policy, json!({ "resume": "west" })).await;
+    let (_, lease) = submit(&api, "POST", policy, json!({ "resume": "west" })).await;
     assert_eq!(lease["drained"], Value::Null);
-    assert_eq!(ask(&api, "POST", MOVE, to_west).await.1["go"], true);
+    assert_eq!(submit(&api, "POST", MOVE, to_west).await.1["go"], true);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -366,21 +366,22 @@ async fn policy_settings_for_workers_gates_and_failure_timeout_round_trip() {
     let api = standby().await;
     let path = "/api/v1/hubs/orders/lease/policy";
     for site in ["west", "north"] {
-        ask(&api, "POST", path, json!({ "grant": { "site": site } })).await;
+        submit(&api, "POST", path, json!({ "grant": { "site": site } })).await;
     }
     let back = json!({ "stable_seconds": 60, "times_a_day": 1, "ask": "https://localhost/", "approved_first": true });
     let body =
         json!({ "revoke": { "site": "north" }, "preferred": "west", "silence_max": "5s", "fail_back": back });
-    let (_, lease) = ask(&api, "POST", path, body).await;
+    let (_, lease) = submit(&api, "POST", path, body).await;
     assert_eq!((&lease["grants"], &lease["silence_ms"]), (&json!([{ "site": "west" }]), &json!(5_000)));
     assert_eq!(lease["fail_back"], back);
-    ask(&api, "POST", path, json!({ "grant": { "site": "north", "app": "shop" } })).await;
-    let (_, lease) = ask(&api, "POST", path, json!({ "revoke": { "app": "shop" } })).await;
+    submit(&api, "POST", path, json!({ "grant": { "site": "north", "app": "shop" } })).await;
+    let (_, lease) = submit(&api, "POST", path, json!({ "revoke": { "app": "shop" } })).await;
     assert_eq!(lease["grants"], json!([{ "site": "west" }]));
-    let (status, _) = ask(&api, "POST", path, json!({ "revoke": { "site": "west", "app": "shop" } })).await;
+    let (status, _) =
+        submit(&api, "POST", path, json!({ "revoke": { "site": "west", "app": "shop" } })).await;
     assert_eq!(status, 422, "they would keep their work");
     let elsewhere = json!({ "stable_seconds": 60, "times_a_day": 1, "ask": "http://10.0.0.1/" });
-    let (status, problem) = ask(&api, "POST", path, json!({ "fail_back": elsewhere })).await;
+    let (status, problem) = submit(&api, "POST", path, json!({ "fail_back": elsewhere })).await;
     assert_eq!((status, &problem["code"]), (422, &json!("OL-2021")), "{problem}");
 }
 

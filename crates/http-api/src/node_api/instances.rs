@@ -23,14 +23,14 @@ const SIZES_WITHIN: Duration = Duration::from_secs(3);
 
 impl NodeApi {
     /// Proposes a command to the instance's partition.
-    pub(crate) fn ask(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply> {
+    pub(crate) fn submit(&self, hub: String, id: InstanceId, command: Command) -> Answer<'_, Reply> {
         Box::pin(async move {
             self.check_id(&id)?;
             let hub = match &command {
                 Command::StartOrchestration(_) | Command::SignalEntity(_) => self.node()?.hub(&hub).await?,
                 _ => self.hub(&hub).await?,
             };
-            hub.ask(&id, command).await.map_err(unavailable)
+            hub.submit(&id, command).await.map_err(unavailable)
         })
     }
 
@@ -141,7 +141,7 @@ impl NodeApi {
 
     /// Rejects an ID that is too long for the cluster version. An older node would drop or misread the request.
     fn check_id(&self, id: &InstanceId) -> Result<(), Problem> {
-        let parsed = InstanceId::parse_in(self.node()?.gateway().agreed().edition(), id.as_str());
+        let parsed = InstanceId::parse_in(self.node()?.gateway().agreed().cluster_version(), id.as_str());
         parsed.map(drop).map_err(|invalid| Problem::new(&codes::ID_INVALID, invalid.to_string()))
     }
 

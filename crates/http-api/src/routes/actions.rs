@@ -184,7 +184,7 @@ async fn purge(
     let id = path.id.clone();
     let descendants =
         if purging.recursive { app.hub(&path.hub).await?.finished_descendants(&id).await.len() } else { 0 };
-    match app.api.ask(path.hub.clone(), path.id, command).await? {
+    match app.api.submit(path.hub.clone(), path.id, command).await? {
         Reply::Purged { count: 0 } => Err(not_purged(&app, path.hub, id).await?),
         Reply::Purged { count } => {
             let purged = count.saturating_add(u32::try_from(descendants).unwrap_or(u32::MAX));
@@ -209,7 +209,7 @@ async fn not_purged(app: &App, hub: String, id: InstanceId) -> Result<Problem, P
 async fn done(app: &App, path: InstancePath, command: Command) -> Result<JsonBody<Done>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
     let id = path.id.clone();
-    let changed = match app.api.ask(path.hub, path.id, command).await? {
+    let changed = match app.api.submit(path.hub, path.id, command).await? {
         Reply::Done | Reply::Started { .. } | Reply::Purged { .. } => true,
         Reply::Unchanged => false,
         Reply::Refused(refusal) => return Err(refused(refusal, &id)),

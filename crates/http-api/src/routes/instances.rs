@@ -75,7 +75,7 @@ async fn start(
     // The path lacks the instance ID, so scope the key to the instance explicitly.
     let request = repeat.key.map(|key| request_id(&format!("start {id}"), &key));
     let command = start_command(&app, &id, new, request)?;
-    if let Reply::Refused(refusal) = app.api.ask(hub.clone(), id.clone(), command).await? {
+    if let Reply::Refused(refusal) = app.api.submit(hub.clone(), id.clone(), command).await? {
         return Err(refused(refusal, &id));
     }
     let place = id_parameter::instance_url(&hub, id.as_str());

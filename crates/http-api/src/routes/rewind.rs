@@ -63,7 +63,7 @@ async fn rewind(
         to: to.map(|event| ResetPoint { event, execution: execution.unwrap_or_default() }),
     };
     let hub = app.hub(&path.hub).await?;
-    if (is_dry || relock || to.is_some()) && !app.node()?.catalog().has_edition(RESET_SINCE).await? {
+    if (is_dry || relock || to.is_some()) && !app.node()?.catalog().has_cluster_version(RESET_SINCE).await? {
         return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
     }
     let preview = preview(&app, &hub, &id, &command).await?;
@@ -77,7 +77,7 @@ async fn rewind(
     let reply = if is_dry {
         blocked.map_or(Reply::Unchanged, |it| Reply::Refused(it.into()))
     } else {
-        app.api.ask(path.hub, id.clone(), Command::Rewind(command)).await?
+        app.api.submit(path.hub, id.clone(), Command::Rewind(command)).await?
     };
     if let Reply::Refused(refusal) = reply {
         let blocked = blocked.filter(|it| Refusal::from(*it) == refusal);
@@ -94,7 +94,7 @@ pub(super) async fn preview(
     id: &InstanceId,
     command: &Rewind,
 ) -> Result<Option<Preview>, Problem> {
-    if app.node()?.gateway().agreed().edition() < RESET_SINCE {
+    if app.node()?.gateway().agreed().cluster_version() < RESET_SINCE {
         return Ok(None);
     }
     Ok(Some(

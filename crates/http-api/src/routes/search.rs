@@ -263,7 +263,7 @@ impl Operation {
                     .is_some_and(|it| it.only_replays),
                 _ => false,
             };
-            let reply = hub.ask(&view.instance, command).await?;
+            let reply = hub.submit(&view.instance, command).await?;
             Ok::<_, Problem>((view.instance, reply, only_replays))
         });
         let mut result = BulkResult::default();

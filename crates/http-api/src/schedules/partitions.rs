@@ -105,7 +105,7 @@ pub(super) async fn change(hub: &Hub, now: Timestamp, command: ChangeSchedule) -
 async fn asked(hub: &Hub, name: &str, command: Command) -> Result<(), Problem> {
     let id = id(name)?;
     let home = id.partition(hub.partitions());
-    match hub.ask_partition(home, command).await.map_err(unavailable)? {
+    match hub.submit_to_partition(home, command).await.map_err(unavailable)? {
         Reply::Refused(Refusal::InstanceExists) => {
             Err(Problem::new(&codes::SCHEDULE_EXISTS, format!("schedule {name:?} already exists")))
         }
@@ -144,7 +144,8 @@ mod tests {
         let net = Net::new();
         let member = start(&net, 1, platform::fault::SimDisk::new(1)).await;
         // A new cluster stores no fingerprints until it has raised its cluster version.
-        until(async || member.node.gateway().agreed().edition() == engine::catalog::EDITION).await;
+        until(async || member.node.gateway().agreed().cluster_version() == engine::catalog::CLUSTER_VERSION)
+            .await;
         let (hub, at) = (member.hub().await, |seconds| Timestamp::new(seconds, 0));
         let put_at = async |now, key: &str, every| {
             let spec =

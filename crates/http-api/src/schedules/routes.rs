@@ -149,7 +149,7 @@ async fn put_command(
     // An older leader would skip the schedule.
     let is_extended =
         spec.cron.as_deref().is_some_and(|text| Cron::parse(text).is_ok_and(|it| it.is_extended()));
-    if is_extended && !app.node()?.catalog().has_edition(EXTENDED_SINCE).await? {
+    if is_extended && !app.node()?.catalog().has_cluster_version(EXTENDED_SINCE).await? {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
     Ok(PutSchedule { name, request, spec: Some(Box::new(spec)), create, ..PutSchedule::default() })

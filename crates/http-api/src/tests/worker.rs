@@ -22,7 +22,7 @@ use super::Api;
 /// Applies a command that the partition must accept.
 pub(crate) async fn apply(hub: &Hub, id: &str, command: Command) {
     let id = engine::id::EntityId::parse(id).map_or_else(|_| instance(id), |it| it.as_instance().clone());
-    let reply = Box::pin(hub.ask(&id, command)).await.unwrap();
+    let reply = Box::pin(hub.submit(&id, command)).await.unwrap();
     assert!(matches!(reply, Reply::Done | Reply::Started { .. }), "{reply:?}");
 }
 

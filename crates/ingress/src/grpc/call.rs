@@ -198,14 +198,14 @@ impl Call {
 
     /// Parses an instance id and authorizes access to it.
     pub(super) fn instance(&self, id: &str) -> Result<InstanceId, Status> {
-        let id = check::instance_id(self.shared.node.gateway().agreed().edition(), id)?;
+        let id = check::instance_id(self.shared.node.gateway().agreed().cluster_version(), id)?;
         self.authorize(Resource::Instance(self.hub_name(), &id))?;
         Ok(id)
     }
 
     /// Parses an entity id and authorizes access to it.
     pub(super) fn entity(&self, id: &str) -> Result<EntityId, Status> {
-        let id = check::entity_id(self.shared.node.gateway().agreed().edition(), id)?;
+        let id = check::entity_id(self.shared.node.gateway().agreed().cluster_version(), id)?;
         self.authorize(Resource::Instance(self.hub_name(), id.as_instance()))?;
         Ok(id)
     }
@@ -253,9 +253,9 @@ impl Call {
     }
 
     /// Executes a command on the call's hub.
-    pub(super) async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Status> {
+    pub(super) async fn submit(&self, instance: &InstanceId, command: Command) -> Result<Reply, Status> {
         let hub = self.hub().await?;
-        hub.ask(instance, command).await.map_err(|error| status::unavailable(&error))
+        hub.submit(instance, command).await.map_err(|error| status::unavailable(&error))
     }
 
     /// Generates an instance id. An idempotency key always gives the same id, so that a retry reaches the partition

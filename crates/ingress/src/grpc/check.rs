@@ -135,9 +135,9 @@ mod tests {
 
     #[test]
     fn entity_id_is_not_a_valid_orchestration_id() {
-        assert!(instance_id(engine::catalog::EDITION, "@counter@a").is_err());
-        assert!(instance_id(engine::catalog::EDITION, "@counter").is_ok());
-        assert!(instance_id(engine::catalog::EDITION, "a@b@c").is_ok());
+        assert!(instance_id(engine::catalog::CLUSTER_VERSION, "@counter@a").is_err());
+        assert!(instance_id(engine::catalog::CLUSTER_VERSION, "@counter").is_ok());
+        assert!(instance_id(engine::catalog::CLUSTER_VERSION, "a@b@c").is_ok());
     }
 
     #[test]

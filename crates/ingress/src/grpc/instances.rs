@@ -75,7 +75,7 @@ pub(super) async fn start(
     if !has_policy {
         start.reuse = default_reuse_policy(call.shared.node.id_reuse_policy(&hub));
     }
-    let reply = hub.ask(&instance, Command::StartOrchestration(start)).await;
+    let reply = hub.submit(&instance, Command::StartOrchestration(start)).await;
     match reply.map_err(|error| status::unavailable(&error))? {
         // Starts are deduplicated by execution id, and the caller has also used this one for another instance.
         Reply::Started { instance: other, .. } if other != instance => {
@@ -234,7 +234,7 @@ pub(super) async fn terminate(
         output: check::value("the output", request.output)?,
         recursive: request.recursive,
     });
-    match call.ask(&instance, command).await? {
+    match call.submit(&instance, command).await? {
         Reply::Done | Reply::Unchanged | Reply::Refused(Refusal::InstanceNotFound) => {
             Ok(proto::TerminateResponse {})
         }
@@ -280,7 +280,7 @@ pub(super) async fn resume(
 }
 
 async fn change(call: &Call, instance: &InstanceId, command: Command) -> Result<(), Failure> {
-    match call.ask(instance, command).await? {
+    match call.submit(instance, command).await? {
         Reply::Done | Reply::Unchanged => Ok(()),
         Reply::Refused(refusal) => Err(status::refusal(refusal, instance.as_str())),
         other @ (Reply::Started { .. } | Reply::Purged { .. }) => Err(status::unexpected(&other)),
@@ -314,11 +314,11 @@ async fn terminate_now(call: &Call, id: &str, reason: Option<String>) -> Result<
     let Some(view) = found.filter(|view| !view.status.is_terminal()) else { return Ok(false) };
     let id = instance.as_str().to_owned();
     let terminate = Terminate { instance: id.clone(), request: None, output: reason, recursive: false };
-    if let Reply::Refused(_) = call.ask(instance, Command::Terminate(terminate)).await? {
+    if let Reply::Refused(_) = call.submit(instance, Command::Terminate(terminate)).await? {
         return Ok(false);
     }
     let force = ForceTerminate { instance: id, execution: view.execution };
-    let forced = call.ask(instance, Command::ForceTerminate(force)).await?;
+    let forced = call.submit(instance, Command::ForceTerminate(force)).await?;
     Ok(!matches!(forced, Reply::Refused(_)))
 }
 

@@ -302,7 +302,7 @@ async fn purge_one(call: &Call, hub: &Hub, id: &str, like: &Purge) -> Result<u32
     let Ok(instance) = call.instance(id) else { return Ok(0) };
     let purge = Purge { instance: instance.as_str().to_owned(), ..like.clone() };
     let reply =
-        hub.ask(&instance, Command::Purge(purge)).await.map_err(|error| status::unavailable(&error))?;
+        hub.submit(&instance, Command::Purge(purge)).await.map_err(|error| status::unavailable(&error))?;
     match reply {
         Reply::Purged { count } => Ok(count),
         Reply::Done => Ok(1),

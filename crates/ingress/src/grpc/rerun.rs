@@ -28,7 +28,7 @@ pub(super) async fn restart(
         });
         (instance, command)
     };
-    match call.ask(&target, command).await? {
+    match call.submit(&target, command).await? {
         Reply::Started { instance, .. } => {
             Ok(proto::RestartInstanceResponse { instance_id: instance.as_str().to_owned() })
         }
@@ -64,7 +64,7 @@ pub(super) async fn rewind(
         reason: check::short_reason(request.reason)?,
         ..Rewind::default()
     });
-    match call.ask(&instance, command).await? {
+    match call.submit(&instance, command).await? {
         Reply::Done | Reply::Unchanged => Ok(proto::RewindInstanceResponse {}),
         Reply::Refused(refusal) => Err(status::refusal(refusal, instance.as_str())),
         other @ (Reply::Started { .. } | Reply::Purged { .. }) => Err(status::unexpected(&other)),

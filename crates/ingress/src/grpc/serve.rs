@@ -136,7 +136,7 @@ async fn listen(
     listener: TcpListener,
     options: Options,
     phase: watch::Receiver<Phase>,
-    door: ListenerAuth,
+    listener_auth: ListenerAuth,
 ) -> Result<(), Error> {
     let (reporter, health) = tonic_health::server::health_reporter();
     let mut others = Routes::builder();
@@ -163,7 +163,7 @@ async fn listen(
         peer: Arc::default(),
         unread: shared.budget.share(),
     };
-    tokio::join!(keep_reporting(&shared, &reporter), connection::serve(listener, service, door));
+    tokio::join!(keep_reporting(&shared, &reporter), connection::serve(listener, service, listener_auth));
     Ok(())
 }
 

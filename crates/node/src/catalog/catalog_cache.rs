@@ -154,7 +154,7 @@ impl OnDisk {
             Ok(()) => *self = Self { written: Some(now.hash), failed: None },
             Err(error) => {
                 if self.failed.as_ref() != Some(&now.hash) {
-                    tracing::warn!(code = codes::CATALOG_NOT_KEPT.id, path = %path.display(), %error, "cannot write the catalog cache");
+                    tracing::warn!(code = codes::CATALOG_NOT_CACHED.id, path = %path.display(), %error, "cannot write the catalog cache");
                 }
                 *self = Self { written: None, failed: Some(now.hash) };
             }
@@ -184,7 +184,7 @@ impl Node {
         }
         let read = tokio::task::block_in_place(|| self.read_cached());
         let Some(layout) = read.inspect_err(|why| tracing::debug!(%why, "no catalog cache")).ok()? else {
-            tracing::warn!(code = codes::CATALOG_NOT_KEPT.id, "the catalog cache is corrupt");
+            tracing::warn!(code = codes::CATALOG_NOT_CACHED.id, "the catalog cache is corrupt");
             return None;
         };
         tracing::warn!(

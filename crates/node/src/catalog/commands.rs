@@ -17,7 +17,7 @@ impl CatalogClient {
     pub fn propose(&self, command: catalog::Command) -> BoxFuture<'_, Result<catalog::Reply, Unavailable>> {
         Box::pin(async move {
             // Keep it out of the log: an older node would ignore unknown fields and apply the rest.
-            if !self.has_edition(command.policy().since).await? {
+            if !self.has_cluster_version(command.policy().since).await? {
                 return Ok(catalog::Reply::Refused(catalog::Refusal::NodesOlder));
             }
             // A catalog restored from an older copy would reuse hub ids, and its changes would be lost
@@ -29,7 +29,7 @@ impl CatalogClient {
             let _wake = WakeOnDrop(&self.published);
             let is_audited = matches!(command, catalog::Command::Audited(_) | catalog::Command::ApplyPlan(_));
             let request = Request::Catalog(self.numbered(command));
-            let outcome = self.member.route.ask(&self.admission, request, None).await;
+            let outcome = self.member.route.submit(&self.admission, request, None).await;
             let reply = outcome.inspect_err(|_| self.hub_sync_needed.notify_one())?.into_catalog()?;
             if is_audited && matches!(reply, catalog::Reply::Refused(_)) {
                 let _untracked = REFUSAL_AUDITED.try_with(|it| it.set(true));
@@ -40,7 +40,7 @@ impl CatalogClient {
 
     /// Assigns a request id to a caller's command, so that it can be retried on the next leader.
     fn numbered(&self, mut command: catalog::Command) -> catalog::Command {
-        let is_known = self.gateway.agreed().edition() >= catalog::REQUESTS_SINCE;
+        let is_known = self.gateway.agreed().cluster_version() >= catalog::REQUESTS_SINCE;
         let request = self.gateway.numbering().next().filter(|_| is_known);
         // Automatic lease decisions are not retried on the next leader: the old one may have been isolated.
         let is_asked_for = |audited: &catalog::Audited| {

@@ -132,7 +132,7 @@ impl Access {
     }
 
     /// Refreshes the cache from the catalog.
-    pub async fn ask(&self, node: &Node) -> Result<(), Unavailable> {
+    pub async fn submit(&self, node: &Node) -> Result<(), Unavailable> {
         self.clock.get_or_init(|| node.clock());
         self.learn_from(node.catalog().unless_older(node.catalog().credentials()), |on_disk, now| {
             node.cache_credentials(on_disk, now)
@@ -162,7 +162,7 @@ impl Access {
         if reply == catalog::Reply::Noted {
             node.catalog().announce_change();
             // The change is committed regardless, and `follow` retries the refresh.
-            let _not_yet_here = self.ask(node).await;
+            let _not_yet_here = self.submit(node).await;
         }
         Ok(reply)
     }
@@ -191,7 +191,7 @@ impl Access {
         let following = async {
             loop {
                 let before = *invalidations.borrow_and_update();
-                node.catalog.report_attempt(task, &self.ask(node).await);
+                node.catalog.report_attempt(task, &self.submit(node).await);
                 self.settled.send_replace(before);
                 let invalidated = async {
                     tokio::time::sleep(MISS_REFRESH_DELAY).await;

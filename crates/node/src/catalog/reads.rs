@@ -37,9 +37,9 @@ impl CatalogClient {
         Box::pin(async move {
             if let Some(scope) = StaleReads::now().filter(|scope| scope.reads_catalog) {
                 let replica = (PartitionId(0), || self.member.local());
-                return Box::pin(scope.ask(replica, &self.admission, query)).await;
+                return Box::pin(scope.submit(replica, &self.admission, query)).await;
             }
-            self.member.route.ask(&self.admission, query, None).await
+            self.member.route.submit(&self.admission, query, None).await
         })
     }
 
@@ -62,13 +62,13 @@ impl CatalogClient {
     }
 
     /// Whether the cluster version has reached `edition`. Asks the catalog unless this node knows that already.
-    pub fn has_edition(&self, edition: u32) -> BoxFuture<'_, Result<bool, Unavailable>> {
+    pub fn has_cluster_version(&self, cluster_version: u32) -> BoxFuture<'_, Result<bool, Unavailable>> {
         Box::pin(async move {
             let agreed = self.gateway.agreed();
-            if edition > agreed.edition() {
-                agreed.raise_to(self.cluster_settings().await?.edition());
+            if cluster_version > agreed.cluster_version() {
+                agreed.raise_to(self.cluster_settings().await?.cluster_version());
             }
-            Ok(edition <= agreed.edition())
+            Ok(cluster_version <= agreed.cluster_version())
         })
     }
 
@@ -107,7 +107,7 @@ impl CatalogClient {
     /// Requests for two-person approval.
     pub fn approvals(&self) -> BoxFuture<'_, Result<Vec<Approval>, Unavailable>> {
         Box::pin(async move {
-            if self.gateway.agreed().edition() < APPROVALS_SINCE {
+            if self.gateway.agreed().cluster_version() < APPROVALS_SINCE {
                 return Ok(Vec::new());
             }
             self.query(query::Approvals).await
@@ -132,7 +132,7 @@ impl CatalogClient {
     /// The cluster's default backup and its restores.
     pub fn backups(&self) -> BoxFuture<'_, Result<Backups, Unavailable>> {
         Box::pin(async move {
-            if !self.has_edition(BACKUP_SINCE).await? {
+            if !self.has_cluster_version(BACKUP_SINCE).await? {
                 return Ok(Backups::default());
             }
             Ok(*self.query(query::Backups).await?)
@@ -142,7 +142,7 @@ impl CatalogClient {
     /// Running recoveries and the receipts of recent ones, oldest first.
     pub fn recoveries(&self) -> BoxFuture<'_, Result<Vec<RecoveryJob>, Unavailable>> {
         Box::pin(async move {
-            if !self.has_edition(RECOVERY_SINCE).await? {
+            if !self.has_cluster_version(RECOVERY_SINCE).await? {
                 return Ok(Vec::new());
             }
             self.query(query::Recoveries).await
@@ -152,7 +152,7 @@ impl CatalogClient {
     /// Current and recent rolling upgrades, oldest first.
     pub fn upgrades(&self) -> BoxFuture<'_, Result<Vec<Upgrade>, Unavailable>> {
         Box::pin(async move {
-            if !self.has_edition(UPGRADES_SINCE).await? {
+            if !self.has_cluster_version(UPGRADES_SINCE).await? {
                 return Ok(Vec::new());
             }
             self.query(query::Upgrades).await
@@ -162,7 +162,7 @@ impl CatalogClient {
     /// All services by name, including deleted ones.
     pub fn services(&self) -> BoxFuture<'_, Result<Vec<Service>, Unavailable>> {
         Box::pin(async move {
-            if !self.has_edition(SERVICES_SINCE).await? {
+            if !self.has_cluster_version(SERVICES_SINCE).await? {
                 return Ok(Vec::new());
             }
             self.query(query::Services).await
@@ -172,7 +172,7 @@ impl CatalogClient {
     /// Recent faults and drills, with the report of one drill if its id is given.
     pub fn drills(&self, report_of: Option<u64>) -> BoxFuture<'_, Result<Drills, Unavailable>> {
         Box::pin(async move {
-            if !self.has_edition(DRILLS_SINCE).await? {
+            if !self.has_cluster_version(DRILLS_SINCE).await? {
                 return Ok(Drills::default());
             }
             self.query(query::Drills(report_of.unwrap_or(0))).await
@@ -180,7 +180,7 @@ impl CatalogClient {
     }
 
     pub(crate) fn keeps_reports(&self) -> bool {
-        self.gateway.agreed().edition() >= REPORTS_SINCE
+        self.gateway.agreed().cluster_version() >= REPORTS_SINCE
     }
 
     /// Returns the result of a query, or `NotLeading` if the catalog has been rolled back.

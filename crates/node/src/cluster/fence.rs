@@ -81,7 +81,7 @@ impl Node {
             let layout = watch.layout();
             let report = layout
                 .placement(CATALOG, PartitionId(0))
-                .filter(|_| !layout.is_kept && layout.cluster_settings.edition() >= FENCES_SINCE)
+                .filter(|_| !layout.is_kept && layout.cluster_settings.cluster_version() >= FENCES_SINCE)
                 .and_then(|seeds| seeds.seed_set_report(self.gateway().me()));
             if let Some(report) = report {
                 // A layout is cached and given to the node lease before it is published.

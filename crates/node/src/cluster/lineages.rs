@@ -112,7 +112,7 @@ impl Node {
         match tokio::task::block_in_place(|| replace(&**disk, &path, &kept.encode_to_vec())) {
             Ok(()) => leasing.keeps(histories),
             Err(error) => {
-                let code = codes::CATALOG_NOT_KEPT.id;
+                let code = codes::CATALOG_NOT_CACHED.id;
                 tracing::warn!(code, path = %path.display(), %error, "seed node cannot persist its lineages");
             }
         }

@@ -63,12 +63,12 @@ impl LocalState for Node {
         self.peer_handler.connected()
     }
 
-    fn peer_editions(&self) -> BTreeMap<NodeId, u32> {
+    fn peer_cluster_versions(&self) -> BTreeMap<NodeId, u32> {
         self.peer_handler.editions()
     }
 
-    fn agreed_edition(&self) -> u32 {
-        self.gateway().agreed().edition()
+    fn agreed_cluster_version(&self) -> u32 {
+        self.gateway().agreed().cluster_version()
     }
 }
 

@@ -156,7 +156,7 @@ impl Leasing {
     }
 
     /// Requests a lease from every seed node, possibly including this one.
-    fn ask(&self) {
+    fn submit(&self) {
         let (seeds, mark) = {
             let inner = self.lock();
             (inner.lease.seeds().clone(), inner.lease.mark())
@@ -336,7 +336,7 @@ impl Node {
         loop {
             leasing.pulse.step(|| self.persist_lineages());
             self.close_ended_lineages().await;
-            leasing.ask();
+            leasing.submit();
             let serves = self.serves();
             if serves != served {
                 served = serves;

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use engine::catalog::placement::{Absent, NodeLiveness};
-use engine::catalog::{EDITION, NodeView};
+use engine::catalog::{CLUSTER_VERSION, NodeView};
 use engine::id::{HubId, NodeId, PartitionId};
 use partition::disk_space::SpaceShortages;
 use partition::jobs::SnapshotJob;
@@ -301,7 +301,7 @@ impl Node {
             connected.iter().map(|(node, incarnation)| (node.0, *incarnation)).unzip();
         let report = frame::PeerStatus {
             nodes,
-            edition: EDITION,
+            cluster_version: CLUSTER_VERSION,
             queued,
             incarnations,
             has_failed,
@@ -347,14 +347,14 @@ impl FrameHandler for PeerHandler {
                 self.leases_moved.notify_one();
             }
             Some(Kind::PeerStatus(reported)) => {
-                let frame::PeerStatus { nodes, edition, queued, incarnations, .. } = reported;
+                let frame::PeerStatus { nodes, cluster_version, queued, incarnations, .. } = reported;
                 let mut state = self.lock();
                 state
                     .incarnations
                     .reported
                     .insert(from, nodes.iter().copied().map(NodeId).zip(incarnations).collect());
                 state.queued.insert(from, queued);
-                state.editions.insert(from, edition);
+                state.editions.insert(from, cluster_version);
                 let reachable: BTreeSet<NodeId> = nodes.into_iter().map(NodeId).collect();
                 let has_changed = note(&mut state.failed, from, reported.has_failed);
                 note(&mut state.slow, from, reported.is_slow);

@@ -5,7 +5,7 @@ use control::repair::RepairEvent;
 use control::{Event, Layout};
 use engine::catalog::placement::Move;
 use engine::catalog::upgrade::{RaiseUnlessHeld, UPGRADES_SINCE};
-use engine::catalog::{Command, PlaceReplicas, RaiseEdition, Reply};
+use engine::catalog::{Command, PlaceReplicas, RaiseClusterVersion, Reply};
 use runtime::observe::codes;
 use storage::GroupKey;
 
@@ -41,13 +41,13 @@ impl Node {
     }
 
     /// Raises the cluster version of a single-node deployment, which runs no reconciler.
-    pub(crate) async fn raise_edition(&self, layout: &Layout) {
+    pub(crate) async fn raise_cluster_version(&self, layout: &Layout) {
         if let Some(raise) = control::edition::next(layout, self) {
-            self.propose_edition(raise).await;
+            self.propose_cluster_version(raise).await;
         }
     }
 
-    async fn raise_unless_held(&self, raise: RaiseEdition) -> bool {
+    async fn raise_unless_held(&self, raise: RaiseClusterVersion) -> bool {
         let Ok((None, checked)) = self.upgrade_holder().await else { return false };
         // A raise to an older version means that some nodes lack the command.
         raise.to < UPGRADES_SINCE
@@ -57,16 +57,17 @@ impl Node {
             )
     }
 
-    pub(crate) async fn propose_edition(&self, raise: RaiseEdition) {
+    pub(crate) async fn propose_cluster_version(&self, raise: RaiseClusterVersion) {
         // A new cluster has no release to return to. Otherwise an unreadable audit log counts as a hold,
         // because the raise cannot be undone.
-        let is_new = self.catalog.cluster_settings().await.is_ok_and(|settings| settings.edition() == 1);
+        let is_new =
+            self.catalog.cluster_settings().await.is_ok_and(|settings| settings.cluster_version() == 1);
         if !is_new && !Box::pin(self.raise_unless_held(raise.clone())).await {
             return;
         }
         // Also after a conditional raise, which a node skips if it was downgraded at that very moment.
         let cluster_version = raise.to;
-        if matches!(self.catalog.propose(Command::RaiseEdition(raise)).await, Ok(Reply::Noted)) {
+        if matches!(self.catalog.propose(Command::RaiseClusterVersion(raise)).await, Ok(Reply::Noted)) {
             tracing::info!(edition = cluster_version, "raised the cluster version: all nodes support it");
             self.gateway().agreed().raise_to(cluster_version);
             self.catalog.announce_change();

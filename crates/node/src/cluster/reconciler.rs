@@ -103,7 +103,7 @@ impl<'a> Driver<'a> {
             }
             Action::Configure(layout) => {
                 node.peer_handler.leasing.know(&layout);
-                node.gateway().agreed().raise_to(layout.cluster_settings.edition());
+                node.gateway().agreed().raise_to(layout.cluster_settings.cluster_version());
                 Box::pin(node.quarantine_old_lineages(&layout)).await;
             }
             Action::Register(about) => {
@@ -140,7 +140,7 @@ impl<'a> Driver<'a> {
                 events.extend(tokio::task::spawn_blocking(|| request.run()).await.ok())
             }
             Action::ProposeMoves(moves) => node.propose_moves(&moves).await,
-            Action::RaiseEdition(raise) => node.propose_edition(raise).await,
+            Action::RaiseClusterVersion(raise) => node.propose_cluster_version(raise).await,
         }
         Ok(events.into_iter().map(Action::Step).collect())
     }

@@ -10,7 +10,7 @@ mod tables;
 use std::path::Path;
 use std::sync::Arc;
 
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use peers::identity::files::Files;
 use platform::disk::Disk;
 use runtime::observe::codes::{self, Code};
@@ -80,7 +80,7 @@ pub fn examine_on(disk: &Arc<dyn Disk>, data: &Path) -> Vec<Finding> {
 
 /// Rejects a WAL of a later cluster version, which this binary must neither verify nor append to.
 fn open_log(disk: Arc<dyn Disk>, dir: &Path) -> Result<(Wal, Recovered), Error> {
-    storage::log::check_edition(&*disk, dir, EDITION)?;
+    storage::log::check_cluster_version(&*disk, dir, CLUSTER_VERSION)?;
     Wal::open(disk, dir, storage::log::Options::default())
 }
 
@@ -258,8 +258,10 @@ mod tests {
     fn later_cluster_version_is_reported_as_at_startup() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let data = data(&disk);
-        for (cluster_version, code) in [(EDITION, None), (EDITION + 1, Some(&codes::FORMAT_UNKNOWN))] {
-            storage::log::note_edition(&*disk, &data.join("log"), cluster_version).expect("room");
+        for (cluster_version, code) in
+            [(CLUSTER_VERSION, None), (CLUSTER_VERSION + 1, Some(&codes::FORMAT_UNKNOWN))]
+        {
+            storage::log::persist_cluster_version(&*disk, &data.join("log"), cluster_version).expect("room");
             assert_eq!(examine_on(&disk, &data)[0].code, code);
         }
     }

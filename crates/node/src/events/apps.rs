@@ -26,7 +26,8 @@ pub(super) async fn watch(node: &Node, hub: &Hub) {
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         let lease = hub.lease().borrow().clone();
-        let Some(lease) = lease.filter(|_| node.gateway().agreed().edition() >= FOLLOW_WORKERS_SINCE) else {
+        let Some(lease) = lease.filter(|_| node.gateway().agreed().cluster_version() >= FOLLOW_WORKERS_SINCE)
+        else {
             continue;
         };
         let now = node.platform().clock.monotonic();

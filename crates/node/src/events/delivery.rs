@@ -162,7 +162,7 @@ impl Serving {
             return Ok(status);
         }
         let wanted = ConfigureFeed { keep, subscriptions: wanted.into_iter().cloned().collect() };
-        self.hub.ask_partition(partition, Command::ConfigureFeed(wanted)).await?;
+        self.hub.submit_to_partition(partition, Command::ConfigureFeed(wanted)).await?;
         self.hub.feed(partition).await
     }
 }
@@ -203,7 +203,8 @@ impl Run {
                 Step::Read { after } => self.read(&mut webhook_sender, after).await,
                 Step::ReadLetters { after } => self.read_letters(&mut webhook_sender, after).await,
                 Step::Acknowledge(ack) => {
-                    let asked = self.hub.ask_partition(self.partition, Command::AcknowledgeFeed(ack)).await;
+                    let asked =
+                        self.hub.submit_to_partition(self.partition, Command::AcknowledgeFeed(ack)).await;
                     asked.map(|_| webhook_sender.on_acknowledged())
                 }
                 Step::Post(events) => {

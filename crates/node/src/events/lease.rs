@@ -56,7 +56,7 @@ async fn publish_once(
     let (lease, changes) = node.catalog().lease_and_changes(hub.id()).await?;
     let Some((upto, events)) = lease_events_since(&lease, &changes, after) else { return Ok(after) };
     let command = Command::TellOfLease(TellOfLease { after, upto, events });
-    match hub.ask_partition(LEASE_FEED_PARTITION, command).await? {
+    match hub.submit_to_partition(LEASE_FEED_PARTITION, command).await? {
         Reply::Done => Ok(Some(upto)),
         // Already appended by another request.
         Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. } | Reply::Refused(_) => {
@@ -89,7 +89,7 @@ pub(super) async fn append(hub: &Hub, event: LeaseEvent) -> bool {
         }
         if let Some(place) = status.lease {
             let command = TellOfLease { after: Some(place), upto: place, events: vec![event.clone()] };
-            match hub.ask_partition(LEASE_FEED_PARTITION, Command::TellOfLease(command)).await {
+            match hub.submit_to_partition(LEASE_FEED_PARTITION, Command::TellOfLease(command)).await {
                 Ok(Reply::Unchanged) => {}
                 // The outcome is unknown, and a retry could append a duplicate.
                 Ok(_) | Err(_) => return true,

@@ -346,7 +346,7 @@ mod tests {
         assert_eq!(webhook_sender.next(at(0)), Step::Read { after: 8 });
         webhook_sender.on_read(Vec::new());
         assert!(
-            matches!(webhook_sender.next(at(0)), Step::Acknowledge(told) if told.upto == 8 && told.dead.is_empty())
+            matches!(webhook_sender.next(at(0)), Step::Acknowledge(reported) if reported.upto == 8 && reported.dead.is_empty())
         );
         webhook_sender.on_acknowledged();
         assert_eq!(webhook_sender.next(at(0)), Step::Rest);
@@ -420,7 +420,7 @@ mod tests {
         assert_eq!(posted(webhook_sender.next(at(0))), [2]);
         webhook_sender.on_posted(Outcome::Taken, at(0));
         assert!(
-            matches!(webhook_sender.next(at(0)), Step::Acknowledge(told) if told.delivered == [2] && told.upto == 4)
+            matches!(webhook_sender.next(at(0)), Step::Acknowledge(reported) if reported.delivered == [2] && reported.upto == 4)
         );
         webhook_sender.on_acknowledged();
         assert_eq!(webhook_sender.next(at(0)), Step::ReadLetters { after: 2 }, "none is passed twice");

@@ -21,7 +21,7 @@ impl Hub {
         partition: PartitionId,
         selection: Selection,
     ) -> Result<ReadResult, Unavailable> {
-        if self.gateway.agreed().edition() < COLLECTIONS_SINCE {
+        if self.gateway.agreed().cluster_version() < COLLECTIONS_SINCE {
             return Ok(ReadResult::default());
         }
         Ok(*self.query(partition, query::Collections(Box::new(selection.into()))).await?)
@@ -34,7 +34,7 @@ impl Hub {
         transaction: Transact,
     ) -> Result<Reply, Unavailable> {
         let operations = transaction.operations.len() as u64;
-        let reply = self.ask_partition(partition, Command::Transact(transaction)).await?;
+        let reply = self.submit_to_partition(partition, Command::Transact(transaction)).await?;
         let metrics = self.metrics();
         if reply == Reply::Refused(Refusal::Conflict) {
             metrics.transactions_conflicted.inc();

@@ -51,7 +51,7 @@ impl Hub {
         let observed = (Counted::of(&command), self.result_span(token));
         let mut answering = Answering::begin(self, std::slice::from_ref(token));
         let answered = Answered { dispatch: self.dispatch(), token };
-        let reply = self.ask_member(self.member(token.partition)?, command, Some(answered)).await;
+        let reply = self.submit_to_member(self.member(token.partition)?, command, Some(answered)).await;
         answering.finish_next(observed, &reply);
         reply
     }

@@ -91,7 +91,7 @@ impl Node {
     pub async fn first_limits(&self, holds: Option<bool>) -> Result<Option<HubLimits>, HubError> {
         let holds = match holds {
             Some(holds) => holds,
-            None => self.catalog.has_edition(HOLDING_SINCE).await?,
+            None => self.catalog.has_cluster_version(HOLDING_SINCE).await?,
         };
         Ok(holds.then(|| HubLimits { version: 1, holds, ..HubLimits::default() }))
     }

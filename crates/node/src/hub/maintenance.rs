@@ -29,7 +29,7 @@ impl Hub {
 
     /// A partition's freezes and archive progress, by a quorum read.
     pub async fn maintenance(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
-        if self.gateway.agreed().edition() < BACKUP_SINCE {
+        if self.gateway.agreed().cluster_version() < BACKUP_SINCE {
             return Ok(MaintenanceStatus::default());
         }
         Ok(*self.query(partition, query::Maintenance).await?)
@@ -67,8 +67,9 @@ impl Hub {
 
     /// Commits an operation in every partition. One that fails does not keep it from the others.
     pub async fn maintain_all(&self, operation: &Operation) -> Result<(), Unavailable> {
-        let requests =
-            self.partition_ids().map(|partition| self.ask_partition(partition, operation.clone().into()));
+        let requests = self
+            .partition_ids()
+            .map(|partition| self.submit_to_partition(partition, operation.clone().into()));
         join_all(requests).await.into_iter().try_for_each(|reply| reply.map(drop))
     }
 

@@ -217,15 +217,15 @@ impl Hub {
 
     /// Sends a command to the instance's partition. Returns once it is committed, or queued if the caller has a
     /// [`QueueRequest`].
-    pub async fn ask(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {
+    pub async fn submit(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {
         if let Some(addition) = Addition::of(&command) {
             Box::pin(self.check_deliverable(instance, addition)).await?;
         }
         let span = self.dispatch().tracer().and_then(|tracer| tracer.request(instance, &command));
         let mut open = Open { hub: self, instance, begun: self.begun(&command) };
         let outcome = match QueueRequest::now() {
-            None => self.ask_now(instance, command).await,
-            Some(queue_request) => Box::pin(queue_request.ask(self, instance, command)).await,
+            None => self.submit_now(instance, command).await,
+            Some(queue_request) => Box::pin(queue_request.submit(self, instance, command)).await,
         };
         if let Some(span) = span {
             span.finish(outcome.as_ref());
@@ -235,26 +235,26 @@ impl Hub {
     }
 
     /// Sends a command to the instance's partition and waits for the commit, without queueing.
-    pub async fn ask_now(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {
+    pub async fn submit_now(&self, instance: &InstanceId, command: Command) -> Result<Reply, Unavailable> {
         let counted = Counted::of(&command);
-        let reply = self.ask_partition(instance.partition(self.partitions()), command).await?;
+        let reply = self.submit_to_partition(instance.partition(self.partitions()), command).await?;
         counted.count(&reply, self.metrics());
         Ok(reply)
     }
 
     /// Sends a command to a partition, uploading its large payloads first, and waits for the commit.
-    pub async fn ask_partition(
+    pub async fn submit_to_partition(
         &self,
         partition: PartitionId,
         command: Command,
     ) -> Result<Reply, Unavailable> {
         let is_maintenance = matches!(command, Command::Maintain(_) | Command::RaiseEpoch(_));
-        let reply = self.ask_member(self.member(partition)?, Box::new(command), None).await?;
+        let reply = self.submit_to_member(self.member(partition)?, Box::new(command), None).await?;
         // The link's lease may have expired while the entry committed.
         if is_maintenance || self.gate().is_open() { Ok(reply) } else { Err(Unavailable::Unknown) }
     }
 
-    pub(super) async fn ask_member(
+    pub(super) async fn submit_to_member(
         &self,
         member: &Member,
         mut command: Box<Command>,
@@ -270,7 +270,7 @@ impl Hub {
         }
         if !payloads.is_empty() {
             // Boxed, because most commands have no large payloads.
-            return Box::pin(hold::briefly(member.uploads.ask(
+            return Box::pin(hold::briefly(member.uploads.submit(
                 member,
                 &self.admission,
                 (&payloads, *command),
@@ -278,7 +278,7 @@ impl Hub {
             )))
             .await;
         }
-        member.route.ask(&self.admission, Request::Partition(*command), answered).await?.into_partition()
+        member.route.submit(&self.admission, Request::Partition(*command), answered).await?.into_partition()
     }
 
     /// One instance, or `None`.
@@ -376,10 +376,12 @@ impl Hub {
         Box::pin(async move {
             let (member, downloads) = (self.member(partition)?, self.gateway.downloads());
             match StaleReads::now() {
-                None => downloads.ask(query, |query| member.route.ask(&self.admission, query, None)).await,
+                None => {
+                    downloads.submit(query, |query| member.route.submit(&self.admission, query, None)).await
+                }
                 Some(scope) => {
-                    let read = |query| scope.ask((partition, || member.local()), &self.admission, query);
-                    Box::pin(downloads.ask(query, read)).await
+                    let read = |query| scope.submit((partition, || member.local()), &self.admission, query);
+                    Box::pin(downloads.submit(query, read)).await
                 }
             }
         })

@@ -1,5 +1,5 @@
 //! Queries a hub's schedules and singletons, for tickers and the API. Changes use
-//! `Hub::ask_partition`.
+//! `Hub::submit_to_partition`.
 
 use engine::id::{InstanceId, PartitionId};
 use engine::partition::schedules::ScheduleView;

@@ -24,7 +24,7 @@ impl Hub {
         limit: Option<usize>,
     ) -> Result<Matches, Unavailable> {
         let needed = if search.roots { ROOTS_SINCE } else { SEARCH_SINCE };
-        if self.gateway.agreed().edition() < needed {
+        if self.gateway.agreed().cluster_version() < needed {
             let mut page = self.filter_locally(partition, search, after).await?;
             if let Some(limit) = limit.filter(|limit| *limit < page.instances.len()) {
                 page.instances.truncate(limit);

@@ -67,7 +67,7 @@ impl Uploads {
     }
 
     /// Uploads the payloads, sends the command and waits for its commit.
-    pub(crate) async fn ask(
+    pub(crate) async fn submit(
         &self,
         member: &Member,
         admission: &Admission,
@@ -102,7 +102,7 @@ impl Uploads {
             last.into_iter().for_each(|part| member.route.send_one_way(request(part.into())));
             match member
                 .route
-                .ask(admission, request(command.clone()), answered)
+                .submit(admission, request(command.clone()), answered)
                 .await
                 .and_then(Outcome::into_partition)?
             {
@@ -120,7 +120,7 @@ fn request(command: Command) -> Request {
 
 /// Uploads a part. Returns `false` if the partition has dropped the preceding parts.
 async fn store(member: &Member, admission: &Admission, part: StorePayload) -> Result<bool, Unavailable> {
-    match member.route.ask(admission, request(part.into()), None).await.and_then(Outcome::into_partition) {
+    match member.route.submit(admission, request(part.into()), None).await.and_then(Outcome::into_partition) {
         Ok(Reply::Refused(_)) => Ok(false),
         Ok(Reply::Done | Reply::Unchanged | Reply::Started { .. } | Reply::Purged { .. }) => Ok(true),
         // A part without its command has no visible effect.

@@ -285,7 +285,7 @@ impl Hub {
         }
         let requests = by_leader.into_iter().map(|(leader, ids)| async move {
             let Some(leader) = leader else { return local_items(self, &ids) };
-            INSTANCES.ask(&self.gateway, leader, &(self.id.0, ids), ANSWER_WAIT).await.unwrap_or_default()
+            INSTANCES.submit(&self.gateway, leader, &(self.id.0, ids), ANSWER_WAIT).await.unwrap_or_default()
         });
         join_all(requests).await.into_iter().flatten().collect()
     }

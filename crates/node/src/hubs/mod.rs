@@ -225,7 +225,8 @@ impl Node {
             self.has_memory_for(self.replicas_here(partitions, &placements))?;
         }
         let drained = drained(layout, &self.catalog.leases().await?);
-        let follow_workers = self.catalog.has_edition(catalog::FOLLOW_WORKERS_SINCE).await?.then_some(true);
+        let follow_workers =
+            self.catalog.has_cluster_version(catalog::FOLLOW_WORKERS_SINCE).await?.then_some(true);
         Ok(catalog::CreateHub {
             name: name.to_owned(),
             partitions,

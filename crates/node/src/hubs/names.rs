@@ -48,7 +48,7 @@ mod tests {
         let member = start(&net, 1, SimDisk::new(1)).await;
         let node = &member.node;
         member.has_voters(1).await;
-        until(async || node.catalog().has_edition(BACKUP_SINCE).await == Ok(true)).await;
+        until(async || node.catalog().has_cluster_version(BACKUP_SINCE).await == Ok(true)).await;
         let mut join = JoinLink::default();
         join.config.cluster = "east".to_owned();
         let join = ChangeLink {

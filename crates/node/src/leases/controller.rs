@@ -229,7 +229,7 @@ async fn raise(hub: &Arc<Hub>, (lease, moving): (&Lease, &LeaseMove)) -> Raised 
     let mut requests = JoinSet::new();
     for partition in hub.partition_ids() {
         let (hub, command) = (Arc::clone(hub), steps::raise(lease, moving));
-        requests.spawn(async move { hub.ask_partition(partition, Command::RaiseEpoch(command)).await });
+        requests.spawn(async move { hub.submit_to_partition(partition, Command::RaiseEpoch(command)).await });
     }
     let mut raised = Raised::All;
     while let Some(outcome) = requests.join_next().await {

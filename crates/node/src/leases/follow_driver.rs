@@ -54,7 +54,7 @@ impl Job for FollowWorkers {
         Box::pin(async {
             let layout = self.node.catalog.cached();
             let has_sites = layout.nodes.windows(2).any(|pair| pair[0].site != pair[1].site);
-            if !has_sites || layout.cluster_settings.edition() < FOLLOW_WORKERS_SINCE {
+            if !has_sites || layout.cluster_settings.cluster_version() < FOLLOW_WORKERS_SINCE {
                 self.watches.clear();
                 return Ok(Next::Idle);
             }

@@ -128,7 +128,7 @@ async fn ask_all(hub: &Arc<Hub>, layout: &Layout, to: Party<'_>) -> Preflight {
             ..WorkerCoverage::default()
         };
         let hub = Arc::clone(hub);
-        requests.spawn(async move { (partition, ask(&hub, partition, coverage, PAGES_MAX).await) });
+        requests.spawn(async move { (partition, submit(&hub, partition, coverage, PAGES_MAX).await) });
     }
     let mut preflight = Preflight::default();
     while let Some(Ok((partition, answer))) = requests.join_next().await {
@@ -150,7 +150,7 @@ pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to:
     for partition in partitions {
         let coverage =
             WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
-        let answer = tokio::time::timeout(ALL_WAIT, ask(hub, *partition, coverage, usize::MAX)).await;
+        let answer = tokio::time::timeout(ALL_WAIT, submit(hub, *partition, coverage, usize::MAX)).await;
         if !matches!(answer, Ok(Some((coverage, _))) if coverage.needed.is_empty()) {
             return false;
         }
@@ -162,7 +162,7 @@ pub(crate) async fn takes_all(hub: &Hub, partitions: &BTreeSet<PartitionId>, to:
 pub(crate) async fn sample_untaken(hub: &Hub, to: Party<'_>) -> Vec<Needed> {
     let coverage =
         WorkerCoverage { site: to.site.to_owned(), app: to.app.to_owned(), ..WorkerCoverage::default() };
-    let requests = hub.partition_ids().map(|partition| ask(hub, partition, coverage.clone(), 1));
+    let requests = hub.partition_ids().map(|partition| submit(hub, partition, coverage.clone(), 1));
     let answers = futures_util::future::join_all(requests).await.into_iter().flatten();
     answers.filter(|(found, _)| found.has_workers).flat_map(|(found, _)| found.needed).collect()
 }
@@ -176,7 +176,7 @@ pub(super) fn replicas_at(layout: &Layout, (hub, partition): (&Hub, PartitionId)
 
 /// Checks one partition against its open orchestrations, and returns whether some were left unscanned. `None` if it
 /// does not respond.
-async fn ask(
+async fn submit(
     hub: &Hub,
     partition: PartitionId,
     mut coverage: WorkerCoverage,

@@ -27,7 +27,7 @@ pub struct LeaseStatus {
 impl LeaseStatus {
     /// See [`catalog::UndeleteHub::drained`]. Empty while an older node would ignore the field.
     pub fn drained_for_undelete(&self) -> Vec<String> {
-        if self.layout.cluster_settings.edition() >= catalog::UNDELETE_DRAINED_SINCE {
+        if self.layout.cluster_settings.cluster_version() >= catalog::UNDELETE_DRAINED_SINCE {
             self.drained.clone()
         } else {
             Vec::new()

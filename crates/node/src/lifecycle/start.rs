@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use partition::core::Halt;
 use partition::messages::Unavailable;
 use platform::clock::Clock;
@@ -13,7 +13,7 @@ use platform::disk::Disk;
 use platform::entropy::Entropy;
 use runtime::observe::codes::{self, Code};
 use runtime::transport::edition::Agreed;
-use storage::log::{Options, check_edition};
+use storage::log::{Options, check_cluster_version};
 use storage::{GroupKey, Recovered, Roster, Wal};
 
 use crate::HubError;
@@ -59,7 +59,7 @@ pub(crate) fn open_log(
 ) -> Result<(Wal, Recovered), storage::Error> {
     let (disk, dir) = (&platform.disk, data_dir.join("log"));
     check_log_is_there(&**disk, data_dir)?;
-    let noted = check_edition(&**disk, &dir, EDITION)?;
+    let noted = check_cluster_version(&**disk, &dir, CLUSTER_VERSION)?;
     let opened = Wal::open(Arc::clone(disk), &dir, options)?;
     agreed.persist_in(Arc::clone(disk), Arc::clone(&platform.clock), dir, noted);
     Ok(opened)

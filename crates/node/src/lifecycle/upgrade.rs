@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::UpgradeStatus;
 use engine::catalog::upgrade::{HOLD_VERB as HOLD, Upgrade};
-use engine::catalog::{AdminOp, AuditEventView, EDITION, Outcome};
+use engine::catalog::{AdminOp, AuditEventView, CLUSTER_VERSION, Outcome};
 use partition::messages::Unavailable;
 
 use crate::catalog::access::audit_event;
@@ -28,7 +28,7 @@ pub(crate) struct HoldCursor {
 
 /// The subject of a finalization. It overrides the setting for this version only.
 fn this_version() -> String {
-    format!("version {EDITION}")
+    format!("version {CLUSTER_VERSION}")
 }
 
 impl Node {
@@ -61,18 +61,18 @@ impl Node {
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Unavailable> {
         let (held_by, _) = self.upgrade_holder().await?;
         let layout = self.layout().await?;
-        let (version, reported) = (layout.cluster_settings.edition(), self.peer_handler.editions());
+        let (version, reported) = (layout.cluster_settings.cluster_version(), self.peer_handler.editions());
         let others = layout
             .nodes
             .iter()
-            .filter(|node| version < EDITION && node.id != control::LocalState::node_id(self));
+            .filter(|node| version < CLUSTER_VERSION && node.id != control::LocalState::node_id(self));
         let behind =
-            others.filter(|node| reported.get(&node.id).is_none_or(|supported| *supported < EDITION));
+            others.filter(|node| reported.get(&node.id).is_none_or(|supported| *supported < CLUSTER_VERSION));
         let waiting_for = behind.map(|node| node.name.clone()).collect();
         Ok(UpgradeStatus {
             schema: api::SCHEMA,
             version,
-            supported: EDITION,
+            supported: CLUSTER_VERSION,
             held_by,
             waiting_for,
             ..UpgradeStatus::default()
@@ -90,11 +90,12 @@ impl Node {
         self.catalog
             .record_audit_event(by, audit_event(AdminOp::FinalizeUpgrade, &this_version(), ""))
             .await?;
-        self.raise_edition(&self.layout().await?).await;
+        self.raise_cluster_version(&self.layout().await?).await;
         let status = self.upgrade_status().await?;
-        if status.version < EDITION && status.waiting_for.is_empty() {
+        if status.version < CLUSTER_VERSION && status.waiting_for.is_empty() {
             let mut watch = self.catalog().watch();
-            let raised = watch.wait_for(|layout| layout.cluster_settings.edition() >= EDITION);
+            let raised =
+                watch.wait_for(|layout| layout.cluster_settings.cluster_version() >= CLUSTER_VERSION);
             if tokio::time::timeout(RAISE_WAIT, raised).await.is_ok() {
                 return Ok(self.upgrade_status().await?);
             }

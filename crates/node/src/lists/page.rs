@@ -76,13 +76,13 @@ pub struct Page<T, Key = <T as Item>::Key> {
 }
 
 impl<T: Item> Page<T> {
-    /// Reads up to `size` items from `partitions`, which must be sorted. `ask` receives a cursor and a limit. A
+    /// Reads up to `size` items from `partitions`, which must be sorted. `submit` receives a cursor and a limit. A
     /// partition's error is returned only if the page reaches that partition.
     pub(super) async fn read<Asked: Future<Output = Result<Part<T>, Unavailable>>>(
         partitions: impl IntoIterator<Item = PartitionId>,
         from: Place<T::Key>,
         size: usize,
-        ask: impl Fn(Place<T::Key>, usize) -> Asked,
+        submit: impl Fn(Place<T::Key>, usize) -> Asked,
     ) -> Result<Self, Unavailable> {
         let mut page = Self { items: Vec::new(), next: None, size: size.max(1), bytes: 0 };
         let partitions: Vec<_> = partitions.into_iter().filter(|it| *it >= from.partition).collect();
@@ -90,8 +90,10 @@ impl<T: Item> Page<T> {
         let Some(&first) = left.first() else { return Ok(page) };
         // One query per partition in a prefix of `left`. All are polled, as an unpolled one could block the others.
         let mut requests = FuturesOrdered::new();
-        requests
-            .push_back(ask(if first == from.partition { from } else { Place::start_of(first) }, page.size));
+        requests.push_back(submit(
+            if first == from.partition { from } else { Place::start_of(first) },
+            page.size,
+        ));
         let mut reads = 0;
         while let (Some((&partition, later)), Some(part)) = (left.split_first(), requests.next().await) {
             let Part { items, next: after } = part?;
@@ -104,29 +106,29 @@ impl<T: Item> Page<T> {
                 if remaining == 0 || reads == READS_MAX {
                     return Ok(Self { next: Some(Place { partition, after }), ..page });
                 }
-                requests.push_front(ask(Place { partition, after }, remaining));
+                requests.push_front(submit(Place { partition, after }, remaining));
             } else if remaining == 0 {
                 return Ok(Self { next: later.first().copied().map(Place::start_of), ..page });
             } else {
                 left = later;
                 let unasked = left.iter().take(CONCURRENT_PARTITIONS).skip(requests.len());
-                requests.extend(unasked.map(|partition| ask(Place::start_of(*partition), remaining)));
+                requests.extend(unasked.map(|partition| submit(Place::start_of(*partition), remaining)));
             }
         }
         Ok(page)
     }
 
-    /// Replaces each item with the result of `ask` until the page is full; `None` omits the item. A result may have ten
+    /// Replaces each item with the result of `submit` until the page is full; `None` omits the item. A result may have ten
     /// bytes or ten million, so concurrency starts at one and grows while results are small.
     pub(super) async fn read_again<Asked: Future<Output = Result<Option<T>, Unavailable>>>(
         self,
-        ask: impl Fn(T) -> Asked,
+        submit: impl Fn(T) -> Asked,
     ) -> Result<Self, Unavailable> {
         let mut page = Self { items: Vec::new(), next: self.next, size: self.size, bytes: 0 };
         let (mut unread, mut together) = (self.items.into_iter(), 1);
         while unread.len() > 0 {
             let (partitions, items): (Vec<_>, Vec<_>) = unread.by_ref().take(together).unzip();
-            let items = try_join_all(items.into_iter().map(&ask)).await?;
+            let items = try_join_all(items.into_iter().map(&submit)).await?;
             let largest = items.iter().flatten().map(T::bytes).fold(1, usize::max);
             together = (CONCURRENT_BYTES / largest).clamp(1, CONCURRENT_ITEMS.min(8 * together));
             let mut read = partitions.into_iter().zip(items);

@@ -53,7 +53,7 @@ impl FakePartitions {
         self.partitions[of.0 as usize].iter().enumerate().map(|(key, &bytes)| Row { key, bytes })
     }
 
-    async fn ask(&self, place: Place<usize>, limit: usize) -> Result<Part<Row>, Unavailable> {
+    async fn submit(&self, place: Place<usize>, limit: usize) -> Result<Part<Row>, Unavailable> {
         self.asked.set(self.asked.get() + 1);
         if self.down == Some(place.partition) {
             return Err(Unavailable::NotLeading);
@@ -66,7 +66,7 @@ impl FakePartitions {
     }
 
     async fn page(&self, from: Place<usize>, size: usize) -> Result<Page<Row>, Unavailable> {
-        Page::read(self.ids(), from, size, |place, limit| self.ask(place, limit)).await
+        Page::read(self.ids(), from, size, |place, limit| self.submit(place, limit)).await
     }
 
     /// Reads all pages, rereading each item through `grown`.
@@ -146,7 +146,7 @@ async fn a_partition_that_is_down_fails_only_the_page_that_reaches_it() {
 async fn cursor_in_a_skipped_partition_hides_no_item_of_the_next() {
     let (far, from) =
         (FakePartitions::of(vec![vec![1; 5]; 2]), Place { partition: PartitionId(0), after: Some(3) });
-    let read = Page::read(vec![PartitionId(1)], from, 100, |place, limit| far.ask(place, limit));
+    let read = Page::read(vec![PartitionId(1)], from, 100, |place, limit| far.submit(place, limit));
     assert_eq!(within(1, read).await, Some(5));
 }
 

@@ -66,7 +66,7 @@ impl World {
         self.index += 1;
         let id = LogId { term: 1, index: self.index };
         let seconds = i64::try_from(self.clock.wall().as_secs()).expect("a time of day");
-        let entry = Entry { at: Moment { seconds, nanos: 0 }, edition: 0, command: Some(command) };
+        let entry = Entry { at: Moment { seconds, nanos: 0 }, cluster_version: 0, command: Some(command) };
         loop {
             let needs = match try_apply(&mut self.partition, id, &entry) {
                 Ok(effects) => {
@@ -89,7 +89,7 @@ impl World {
     }
 
     /// Sends a command over an unreliable link.
-    fn ask(&mut self, command: Command) -> Result<Reply, Unavailable> {
+    fn submit(&mut self, command: Command) -> Result<Reply, Unavailable> {
         if !self.is_led {
             return Err(Unavailable::NotLeading);
         }
@@ -112,7 +112,7 @@ impl World {
         let mut write = Write { hub: PLACE.0, instance: instance.to_owned(), ..Write::default() };
         if !self.store.is_behind(&write, self.is_led) {
             let began = self.store.now_ms();
-            match self.ask(command.clone()) {
+            match self.submit(command.clone()) {
                 Ok(_) => return,
                 Err(why) => write.unsure_ms = (why == Unavailable::Unknown).then_some(began),
             }
@@ -128,7 +128,7 @@ impl World {
         if self.chance.chance(100) {
             return self.power_fails();
         }
-        let answer = self.ask(command);
+        let answer = self.submit(command);
         if self.chance.chance(200) {
             return self.power_fails();
         }

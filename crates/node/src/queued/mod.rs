@@ -1,7 +1,7 @@
 //! Queued writes. If the caller opts in and no leader is reachable, the receiving node stores the write and
 //! sends it later.
 //!
-//! The option applies to a whole request, so a [`QueueRequest`] is scoped around it, where `Hub::ask` finds
+//! The option applies to a whole request, so a [`QueueRequest`] is scoped around it, where `Hub::submit` finds
 //! it. `store` persists the writes, and `engine::partition` deduplicates them.
 
 #[cfg(test)]
@@ -198,13 +198,13 @@ impl QueueRequest {
     }
 
     /// Sends a command to the instance's partition, and queues it if it was not applied or its outcome is unknown.
-    pub async fn ask(
+    pub async fn submit(
         &self,
         hub: &Hub,
         instance: &InstanceId,
         mut command: Command,
     ) -> Result<Reply, Unavailable> {
-        let Some(verb) = verb(&command) else { return hub.ask_now(instance, command).await };
+        let Some(verb) = verb(&command) else { return hub.submit_now(instance, command).await };
         if let Some(request) = command.request_mut() {
             request.get_or_insert_with(|| RequestId { source: self.key.clone(), counter: 0 });
         }
@@ -234,7 +234,7 @@ impl QueueRequest {
         let mut why = Unavailable::NotLeading;
         if is_led && !is_behind(true) {
             let began_ms = self.queued.store().now_ms();
-            why = match hub.ask_now(instance, command.clone()).await {
+            why = match hub.submit_now(instance, command.clone()).await {
                 Err(why @ (Unavailable::NotLeading | Unavailable::NotServing | Unavailable::Unknown)) => why,
                 outcome => return outcome,
             };

@@ -106,7 +106,7 @@ async fn settle_starts(queued: &Queued, hub: &Hub, place: (u32, u32)) -> Result<
 async fn send_one(queued: &Queued, hub: &Hub, attempt: Attempt) -> Result<bool, QueueError> {
     let Attempt { number, instance, command, is_first } = attempt;
     let Ok(instance) = InstanceId::parse(&instance) else { return Ok(false) };
-    let answer = hub.ask(&instance, command).await;
+    let answer = hub.submit(&instance, command).await;
     queued.change(|store| settle(store, number, is_first, answer))
 }
 

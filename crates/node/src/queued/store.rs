@@ -278,7 +278,8 @@ impl Store {
             return Ok(number);
         }
         let moment = Moment { seconds: 0, nanos: 0 };
-        let command = Bytes::from(Entry { at: moment, edition: 0, command: Some(command) }.encode_to_vec());
+        let command =
+            Bytes::from(Entry { at: moment, cluster_version: 0, command: Some(command) }.encode_to_vec());
         write.bytes = u64::try_from(command.len()).unwrap_or(u64::MAX);
         write.queued_ms = self.now_ms();
         let (writes, bytes) = (self.open_writes().count(), self.open_writes().map(|(_, it)| it.bytes).sum());

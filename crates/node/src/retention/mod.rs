@@ -101,7 +101,7 @@ impl Purger {
     /// Purges the instances that are due.
     async fn purge_due(&self) -> Result<(), Unavailable> {
         // An older node would ignore the age filter, and an unconfirmed clock may have been wrong since startup.
-        if self.node.gateway().agreed().edition() < PURGE_FILTER_SINCE || !self.node.knows_time() {
+        if self.node.gateway().agreed().cluster_version() < PURGE_FILTER_SINCE || !self.node.knows_time() {
             return Ok(());
         }
         if self.may_not_be_meant().await? {
@@ -134,7 +134,8 @@ impl Purger {
         let only = PurgeFilter { ended_for_seconds: self.keep.as_secs(), ..PurgeFilter::default() };
         // Not recursive: a child may have ended later than its parent.
         let purge = Purge { instance: instance.as_str().to_owned(), only: Some(only), ..Purge::default() };
-        let is_gone = self.hub.ask_now(instance, Command::Purge(purge)).await? == Reply::Purged { count: 1 };
+        let is_gone =
+            self.hub.submit_now(instance, Command::Purge(purge)).await? == Reply::Purged { count: 1 };
         if is_gone {
             self.hub.metrics().expired.inc();
         }
@@ -166,7 +167,7 @@ impl Purger {
     /// Whether all descendants finished before `due`. A more recent one may still be rewound or have child
     /// starts in flight.
     async fn is_due_below(&self, instance: &InstanceId, due: Timestamp) -> Result<bool, Unavailable> {
-        if self.node.gateway().agreed().edition() < CHILDREN_SINCE {
+        if self.node.gateway().agreed().cluster_version() < CHILDREN_SINCE {
             return Ok(false);
         }
         let mut unread = vec![(instance.clone(), None)];

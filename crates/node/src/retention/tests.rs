@@ -40,7 +40,7 @@ async fn is_there(hub: &Hub, id: &str) -> bool {
 async fn begin_and_end(hub: &Hub, id: &str) {
     begin(hub, id).await;
     let end = Command::Terminate(Terminate { instance: id.to_owned(), ..Terminate::default() });
-    assert_eq!(hub.ask(&instance(id), end).await, Ok(Reply::Done));
+    assert_eq!(hub.submit(&instance(id), end).await, Ok(Reply::Done));
 }
 
 /// Waits for an instance to exist, then completes a turn with these actions.
@@ -59,7 +59,7 @@ async fn answer(hub: &Hub, id: &str, kinds: Vec<ActionKind>) {
         actions: (1..).zip(kinds).map(|(id, kind)| Action { id, kind: Some(kind) }).collect(),
         ..CompleteOrchestrationTurn::default()
     });
-    assert_eq!(hub.ask(&instance(id), command).await, Ok(Reply::Done));
+    assert_eq!(hub.submit(&instance(id), command).await, Ok(Reply::Done));
 }
 
 fn child(id: &str) -> ActionKind {
@@ -112,7 +112,7 @@ async fn child_is_retained_while_a_rewind_of_its_parent_may_need_it() {
 
     answer(hub, "parent", end(OrchestrationStatus::Failed)).await;
     let rewind = Command::Rewind(Rewind { instance: "parent".to_owned(), ..Rewind::default() });
-    assert_eq!(hub.ask(&instance("parent"), rewind).await, Ok(Reply::Done));
+    assert_eq!(hub.submit(&instance("parent"), rewind).await, Ok(Reply::Done));
     begin_and_end(hub, "latest").await;
     until_purged("latest").await;
     assert!(is_there(hub, "good").await, "it cannot tell whether a message of the rewind is under way");
@@ -152,7 +152,7 @@ async fn a_child_stays_while_a_recursive_termination_has_to_pass_through_it() {
     assert!(is_there(hub, "upper").await && is_there(hub, "lower").await);
 
     let stop = Terminate { instance: "top".to_owned(), recursive: true, ..Terminate::default() };
-    assert_eq!(hub.ask(&instance("top"), Command::Terminate(stop)).await, Ok(Reply::Done));
+    assert_eq!(hub.submit(&instance("top"), Command::Terminate(stop)).await, Ok(Reply::Done));
     answer(hub, "top", end(OrchestrationStatus::Terminated)).await;
     let has_ended = |leaf: Option<InstanceView>| leaf.is_some_and(|leaf| leaf.completed.is_some());
     until(async || hub.instance(&instance("leaf"), false).await.is_ok_and(has_ended)).await;

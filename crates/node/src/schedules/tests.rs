@@ -47,7 +47,7 @@ async fn put(hub: &Hub, name: &str, overlap: Overlap) {
         create,
         ..PutSchedule::default()
     };
-    assert_eq!(hub.ask_partition(PARTITION, Command::PutSchedule(put)).await, Ok(Reply::Done));
+    assert_eq!(hub.submit_to_partition(PARTITION, Command::PutSchedule(put)).await, Ok(Reply::Done));
 }
 
 async fn shown(hub: &Hub, name: &str) -> Option<ScheduleView> {
@@ -63,7 +63,7 @@ async fn end_last_run(hub: &Hub, name: &str) {
     let end = Command::Terminate(Terminate { instance: run.clone(), ..Terminate::default() });
     // Its start may be in flight.
     until(async || matches!(hub.instance(&instance(&run), false).await, Ok(Some(_)))).await;
-    assert_eq!(hub.ask(&instance(&run), end).await, Ok(Reply::Done));
+    assert_eq!(hub.submit(&instance(&run), end).await, Ok(Reply::Done));
 }
 
 /// The number of instance watchers across all nodes.
@@ -109,7 +109,7 @@ async fn waiting_tick_notices_that_its_schedule_is_changed_or_deleted() {
     until(async || watchers(&members).await > 0).await;
     let change = Some(Change::Delete(Default::default()));
     let delete = ChangeSchedule { name: "deleted".to_owned(), change, ..ChangeSchedule::default() };
-    assert_eq!(hub.ask_partition(PARTITION, Command::ChangeSchedule(delete)).await, Ok(Reply::Done));
+    assert_eq!(hub.submit_to_partition(PARTITION, Command::ChangeSchedule(delete)).await, Ok(Reply::Done));
     until(async || watchers(&members).await == 0).await;
 }
 
@@ -122,10 +122,10 @@ async fn purged_run_blocks_no_tick() {
     let run = Run { instance: "by-hand".to_owned(), execution: "e".repeat(32), ..Run::default() };
     let trigger =
         ChangeSchedule { name: "report".to_owned(), change: Some(Change::Trigger(run)), request: None };
-    assert_eq!(hub.ask_partition(PARTITION, Command::ChangeSchedule(trigger)).await, Ok(Reply::Done));
+    assert_eq!(hub.submit_to_partition(PARTITION, Command::ChangeSchedule(trigger)).await, Ok(Reply::Done));
     end_last_run(&hub, "report").await;
     let purge = Command::Purge(Purge { instance: "by-hand".to_owned(), ..Purge::default() });
-    assert_eq!(hub.ask(&instance("by-hand"), purge).await, Ok(Reply::Purged { count: 1 }));
+    assert_eq!(hub.submit(&instance("by-hand"), purge).await, Ok(Reply::Purged { count: 1 }));
     let _tickers = tickers(std::slice::from_ref(&member));
     has_started(&hub, "report", 2).await;
     assert_eq!(shown(&hub, "report").await.map(|view| view.skipped), Some(0));
@@ -140,7 +140,7 @@ async fn schedule_in_an_unknown_time_zone_keeps_its_tick() {
     let spec = Some(Box::new(Spec { orchestration: "report".to_owned(), cron, zone, ..Spec::default() }));
     let name = "far".to_owned();
     let far = PutSchedule { name, spec, next: Some(tick.into()), create: true, ..PutSchedule::default() };
-    assert_eq!(hub.ask_partition(PARTITION, Command::PutSchedule(far)).await, Ok(Reply::Done));
+    assert_eq!(hub.submit_to_partition(PARTITION, Command::PutSchedule(far)).await, Ok(Reply::Done));
     put(&hub, "near", Overlap::Allow).await;
     let _tickers = tickers(std::slice::from_ref(&member));
     has_started(&hub, "near", TICKS).await;

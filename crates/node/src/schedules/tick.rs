@@ -145,8 +145,8 @@ impl Ticks {
             let code = codes::TICKS_GIVEN_UP.id;
             tracing::warn!(code, hub, schedule, ticks, "skipping missed schedule ticks");
         }
-        let ask = || self.hub.ask_partition(partition, Command::FireSchedule(command));
-        Ok(if self.in_turn(partition, ask).await? == Reply::Done {
+        let submit = || self.hub.submit_to_partition(partition, Command::FireSchedule(command));
+        Ok(if self.in_turn(partition, submit).await? == Reply::Done {
             Attempt::Settled
         } else {
             Attempt::Refused
@@ -186,11 +186,11 @@ impl Ticks {
     async fn in_turn<T, Asked: Future<Output = Result<T, Unavailable>>>(
         &self,
         partition: PartitionId,
-        ask: impl FnOnce() -> Asked,
+        submit: impl FnOnce() -> Asked,
     ) -> Result<T, Unavailable> {
         let permits = usize::try_from(partition.0).ok().and_then(|index| self.asking.get(index));
         let _turn = permits.ok_or(Unavailable::NotLeading)?.acquire().await;
         // Boxed, to keep the many futures that wait for a permit small.
-        Box::pin(ask()).await
+        Box::pin(submit()).await
     }
 }

@@ -225,7 +225,7 @@ pub async fn begin(hub: &Hub, id: &str) -> Reply {
         name: "order".to_owned(),
         ..StartOrchestration::default()
     });
-    hub.ask(&instance(id), command).await.expect("a leader takes it")
+    hub.submit(&instance(id), command).await.expect("a leader takes it")
 }
 
 pub fn instance(id: &str) -> InstanceId {

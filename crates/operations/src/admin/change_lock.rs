@@ -25,7 +25,7 @@ pub fn check_lock<'a>(
         {
             return Ok(());
         }
-        if let Some(by) = by.filter(|_| settings.edition() >= POLICY_SINCE) {
+        if let Some(by) = by.filter(|_| settings.cluster_version() >= POLICY_SINCE) {
             let event =
                 RecordAuditEvent { refused: true, ..audit_event(operation, on, "the cluster is locked") };
             // The request is refused whether or not the catalog confirms the event.

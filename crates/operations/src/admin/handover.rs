@@ -92,7 +92,7 @@ pub fn choose_target(
 
 /// The reason to record with an operator's move. Older nodes would not store one.
 pub fn reason(status: &LeaseStatus, mode: MoveMode) -> MoveReason {
-    if mode == MoveMode::Forced && status.layout.cluster_settings.edition() >= FOLLOW_WORKERS_SINCE {
+    if mode == MoveMode::Forced && status.layout.cluster_settings.cluster_version() >= FOLLOW_WORKERS_SINCE {
         MoveReason::Forced
     } else {
         MoveReason::Unspecified

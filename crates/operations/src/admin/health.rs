@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::{ClusterHealth, HealthFinding, HealthState, LockSummary, SCHEMA, SubjectHealth};
 use engine::catalog::health::{self, Finding, Health, Kind, Policy, Report, Subject, Verdict};
 use engine::catalog::placement::Cluster;
-use engine::catalog::{EDITION, HubView, Lease};
+use engine::catalog::{CLUSTER_VERSION, HubView, Lease};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 use node::catalog::layout::Layout;
@@ -100,7 +100,7 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
             detail,
         ));
     }
-    if layout.cluster_settings.edition() < EDITION {
+    if layout.cluster_settings.cluster_version() < CLUSTER_VERSION {
         let detail = "some nodes run an older version, so new features are not active yet";
         found.entry(Kind::Cluster.into()).or_default().push(Finding::own(
             "versions",

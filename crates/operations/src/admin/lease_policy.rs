@@ -91,7 +91,7 @@ pub fn check_app(app: &str) -> Result<(), AdminError> {
 
 /// Builds the command that replaces a policy. Sites that have lost their last node do not block it.
 pub fn set_policy_command(layout: &Layout, lease: &Lease, policy: LeasePolicy) -> SetLeasePolicy {
-    let keeps_sites = layout.cluster_settings.edition() >= engine::catalog::KEEPS_SITES_SINCE;
+    let keeps_sites = layout.cluster_settings.cluster_version() >= engine::catalog::KEEPS_SITES_SINCE;
     SetLeasePolicy { hub: lease.hub, version: lease.version, policy, keeps_sites }
 }
 

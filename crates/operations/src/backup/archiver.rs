@@ -184,7 +184,7 @@ impl Host for Leader {
     }
 
     async fn propose(&self, operation: Operation) -> Result<Reply, Unavailable> {
-        self.hub.ask_partition(self.partition, operation.into()).await
+        self.hub.submit_to_partition(self.partition, operation.into()).await
     }
 
     fn count(&self, bytes: u64, gaps: u64) {

@@ -44,7 +44,7 @@ impl FeedReporter {
             return;
         }
         let report = Command::ReportBackup(ReportBackup { reporter: self.id, what: what.into(), cause });
-        let reply = tokio::time::timeout(REPORT_WAIT, hub.ask_partition(PartitionId(0), report)).await;
+        let reply = tokio::time::timeout(REPORT_WAIT, hub.submit_to_partition(PartitionId(0), report)).await;
         self.confirmed = matches!(reply, Ok(Ok(Reply::Done))).then_some(what);
     }
 }

@@ -16,7 +16,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::history::{Blocker, Ownership};
-use super::{BackupService, require_edition};
+use super::{BackupService, require_cluster_version};
 
 /// How long a leader has to report its voters.
 const VOTERS_WAIT: Duration = Duration::from_secs(3);
@@ -42,7 +42,7 @@ impl BackupService {
     /// Stops all writes and work of a hub until it is thawed.
     pub fn freeze<'a>(&'a self, name: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
-            require_edition(&self.node).await?;
+            require_cluster_version(&self.node).await?;
             let (_, hub) = self.node.current_hub(name).await?;
             self.node.catalog().record_audit_event(by, audit_event(AdminOp::FreezeHub, name, "")).await?;
             Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
@@ -52,7 +52,7 @@ impl BackupService {
     /// Checks whether a hub can be thawed. Changes nothing.
     pub fn plan_thaw<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Thaw, OperationError>> {
         Box::pin(async move {
-            require_edition(&self.node).await?;
+            require_cluster_version(&self.node).await?;
             let recoveries = self.node.catalog().recoveries().await?;
             let (view, hub) = self.node.current_hub(name).await?;
             let reasons: BTreeSet<String> =

@@ -25,7 +25,7 @@ use partition::payloads::{PayloadThresholds, part_of};
 use procedures::OperationError;
 use prost::Message as _;
 
-use super::{BackupService, RestorePoint, Selector, require_edition};
+use super::{BackupService, RestorePoint, Selector, require_cluster_version};
 
 /// How long copied values wait for the import.
 const VALUES_TTL: Duration = Duration::from_secs(15 * 60);
@@ -150,7 +150,7 @@ impl InstanceRequest {
     }
 
     async fn submit(&self, hub: &Hub, command: Command) -> Result<(), OperationError> {
-        if let Reply::Refused(refusal) = hub.ask_now(&self.id, command).await? {
+        if let Reply::Refused(refusal) = hub.submit_now(&self.id, command).await? {
             Err(self.conflict(refusal))
         } else {
             Ok(())
@@ -169,7 +169,7 @@ pub(super) async fn store_value(
     for part in parts {
         let command = part_of(reference, offset, part, apart);
         offset += command.part.len();
-        hub.ask_now(id, command.into()).await?;
+        hub.submit_now(id, command.into()).await?;
     }
     Ok(())
 }
@@ -208,7 +208,7 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> BoxFuture<'_, Result<api::InstanceRestore, OperationError>> {
         Box::pin(async move {
-            require_edition(&self.node).await?;
+            require_cluster_version(&self.node).await?;
             let (_, hub) = self.node.current_hub(&request.selector.hub).await?;
             request.check_id_is_free(&hub).await?;
             let point = match request.options.source.at {

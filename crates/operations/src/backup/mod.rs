@@ -135,13 +135,13 @@ pub(crate) fn offline_bucket(
     disk: &dyn platform::Disk,
 ) -> Result<archive::Bucket, OperationError> {
     let store = store::Stores::default().connect(&url.parse()?, config, disk)?.store();
-    Ok(archive::Bucket { store, edition: BACKUP_SINCE })
+    Ok(archive::Bucket { store, cluster_version: BACKUP_SINCE })
 }
 
 /// Refuses while a node may run a release that would skip maintenance commands.
-pub fn require_edition(node: &Node) -> BoxFuture<'_, Result<(), OperationError>> {
+pub fn require_cluster_version(node: &Node) -> BoxFuture<'_, Result<(), OperationError>> {
     Box::pin(async move {
-        if node.catalog().has_edition(BACKUP_SINCE).await? {
+        if node.catalog().has_cluster_version(BACKUP_SINCE).await? {
             Ok(())
         } else {
             Err(HubError::Barred(Refusal::NodesOlder).into())

@@ -53,7 +53,7 @@ impl ObjectStores {
     }
 
     pub(super) fn bucket_on(&self, store: Arc<dyn archive::Store>) -> Bucket {
-        Bucket { store, edition: self.node.gateway().agreed().edition().max(BACKUP_SINCE) }
+        Bucket { store, cluster_version: self.node.gateway().agreed().cluster_version().max(BACKUP_SINCE) }
     }
 
     /// Deletes every object at a drill's scratch location.

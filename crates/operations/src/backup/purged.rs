@@ -26,7 +26,7 @@ use runtime::observe::codes;
 
 use super::instance::{staged_value, store_value};
 use super::replay::{Logged, Visitor, require_thawed};
-use super::{BackupService, require_edition};
+use super::{BackupService, require_cluster_version};
 
 const LISTED_MAX: usize = 1_000;
 /// Imports that are sent together, and their size.
@@ -56,7 +56,7 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> BoxFuture<'_, Result<PurgedRestore, OperationError>> {
         Box::pin(async move {
-            require_edition(&self.node).await?;
+            require_cluster_version(&self.node).await?;
             let (view, hub) = self.node.current_hub(&request.hub).await?;
             self.stores.archive_of(&view)?;
             let log = Box::pin(self.hub_log(&view.name, None, &meter)).await?;
@@ -238,7 +238,7 @@ impl Undo {
             ..ImportInstance::default()
         };
         let is_refused =
-            matches!(hub.ask_now(id, Command::ImportInstance(command)).await?, Reply::Refused(_));
+            matches!(hub.submit_now(id, Command::ImportInstance(command)).await?, Reply::Refused(_));
         Ok(if is_refused {
             Outcome::Failed("the hub refused it, because its id is in use or locked")
         } else {

@@ -9,7 +9,7 @@ use node::HubError;
 use node::catalog::access::audited;
 use procedures::OperationError;
 
-use super::{Location, ObjectStores, mounts, off_runtime, require_edition};
+use super::{Location, ObjectStores, mounts, off_runtime, require_cluster_version};
 
 /// A change of a backup location whose store has passed the probe.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl ObjectStores {
         command: SetBackup,
     ) -> BoxFuture<'_, Result<PreparedBackup, OperationError>> {
         Box::pin(async move {
-            require_edition(&self.node).await?;
+            require_cluster_version(&self.node).await?;
             let command = SetBackup { nonce: self.nonce(), ..command };
             if command.url.is_empty() {
                 return Ok(PreparedBackup { command, is_new: false });

@@ -98,7 +98,7 @@ pub async fn start(
     by: &str,
 ) -> Result<api::Fault, OperationError> {
     let (node, seconds) = (stores.node(), validate(request).map_err(refused)?);
-    backup::require_edition(node).await?;
+    backup::require_cluster_version(node).await?;
     // Read first: the catalog refuses this fault if another starts after this read.
     let records = node.catalog().drills(None).await?;
     let (mut layout, leases) = (Box::pin(node.layout()).await?, node.catalog().leases().await?);

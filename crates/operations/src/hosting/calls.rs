@@ -77,10 +77,10 @@ async fn call<T: DeserializeOwned>(node: &Node, to: NodeId, call: Call) -> Optio
 
 /// Asks all nodes for their reports.
 pub(super) async fn survey(node: &Node) -> Vec<SurveyedHost> {
-    let ask = |view: NodeView| async move {
+    let submit = |view: NodeView| async move {
         SurveyedHost { report: call(node, view.id, Call::Report).await, view }
     };
-    join_all(node.service_hosts().into_iter().map(ask)).await
+    join_all(node.service_hosts().into_iter().map(submit)).await
 }
 
 /// Restarts a node's instance, without waiting for it. False if the node has none or does not respond.

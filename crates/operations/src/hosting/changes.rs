@@ -187,7 +187,7 @@ async fn check_hub(
 }
 
 async fn check_hosting_enabled(node: &Node) -> Result<(), OperationError> {
-    if !node.catalog().has_edition(SERVICES_SINCE).await? {
+    if !node.catalog().has_cluster_version(SERVICES_SINCE).await? {
         return Err(refused(Refusal::NodesOlder));
     }
     if node.config().hosting.enabled

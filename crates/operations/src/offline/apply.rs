@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use control::Layout;
 use control::replicas::place_of;
-use engine::catalog::{CATALOG, EDITION};
+use engine::catalog::{CATALOG, CLUSTER_VERSION};
 use engine::id::{NodeId, PartitionId};
 use engine::recovery::Position;
 use node::catalog::catalog_cache::{CREDENTIALS_FILE, LAYOUT_FILE};
@@ -100,7 +100,7 @@ pub fn apply(platform: &Platform, path: &Path, plan: &Plan, announce: &dyn Fn(&s
     drop(lock);
     let options = log_writer::options(storage::log::Options::default().segment_bytes, &*platform.entropy);
     let (mut wal, found) = open_wal(dir, options)?;
-    storage::log::note_edition(&**dir.disk, &path.join("log"), EDITION)?;
+    storage::log::persist_cluster_version(&**dir.disk, &path.join("log"), CLUSTER_VERSION)?;
     announce("replacing the catalog");
     installer.replace_replicas(&mut wal, &found)?;
     announce("expelling the dead nodes");

@@ -8,7 +8,7 @@ use archive::objects::ClusterRecovery;
 use archive::stage::StagedTable;
 use control::Layout;
 use control::replicas::place_of;
-use engine::catalog::{CATALOG, EDITION};
+use engine::catalog::{CATALOG, CLUSTER_VERSION};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::partition::command::{Command, Entry};
 use engine::recovery::{Condition, Evidence, Position};
@@ -168,7 +168,7 @@ pub(super) fn open_wal(
     options: storage::log::Options,
 ) -> Result<(Wal, Recovered), Refusal> {
     let log = dir.path.join("log");
-    storage::log::check_edition(&**dir.disk, &log, EDITION)?;
+    storage::log::check_cluster_version(&**dir.disk, &log, CLUSTER_VERSION)?;
     let (mut wal, mut found) = Wal::open(Arc::clone(dir.disk), &log, options)?;
     meet_damage(&mut wal, &mut found, true).map_err(|error| Refusal::new(error.code(), error.to_string()))?;
     Ok((wal, found))

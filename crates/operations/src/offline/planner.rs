@@ -8,7 +8,7 @@ use control::Layout;
 use engine::catalog::recovery::{Founded, RecoveryJob, Trigger, recoveries};
 use engine::catalog::refound::{self, LINEAGE_LEAP, Refounding};
 use engine::catalog::{
-    self, AdminOp, CATALOG, Command, EDITION, Lease, NodeState, NodeView, RecordAuditEvent,
+    self, AdminOp, CATALOG, CLUSTER_VERSION, Command, Lease, NodeState, NodeView, RecordAuditEvent,
 };
 use engine::id::{LogId, NodeId};
 use engine::recovery::Loss;
@@ -222,7 +222,7 @@ impl Planner<'_> {
     }
 
     fn warnings(&self, new: &Layout, jobs: &[RecoveryJob], leases: &[Lease]) -> Vec<String> {
-        let (version, founder) = (self.old.layout.cluster_settings.edition(), &self.founder.name);
+        let (version, founder) = (self.old.layout.cluster_settings.cluster_version(), &self.founder.name);
         let mut warnings = Vec::new();
         let mut warn = |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
         warn(
@@ -234,9 +234,9 @@ impl Planner<'_> {
             "not brought back: writes that only the dead nodes had or queued, and possibly the latest admin changes, including revocations; review `outlast credential list` afterwards",
         );
         warn(
-            version < EDITION,
+            version < CLUSTER_VERSION,
             &format!(
-                "the cluster version rises from {version} to {EDITION}, which ends rollback to the previous release"
+                "the cluster version rises from {version} to {CLUSTER_VERSION}, which ends rollback to the previous release"
             ),
         );
         warn(

@@ -120,7 +120,7 @@ async fn resolve(stores: &ObjectStores, hub: &HubView, job: &RecoveryJob) -> Res
     }
     let node = stores.node();
     let mut answer = match hub.recovery.as_ref().and_then(|it| it.handler.as_ref()) {
-        Some(handler) => Box::pin(handler::ask(node, hub, job, handler)).await,
+        Some(handler) => Box::pin(handler::submit(node, hub, job, handler)).await,
         None if job.trigger() == Trigger::Automatic => Ok(decision(api::DataLossDecision::Keep, &job.by)),
         None => return Ok(()),
     };

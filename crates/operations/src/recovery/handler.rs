@@ -20,7 +20,7 @@ const CALLER: &str = "data_loss_handler";
 const PLAN_TAG: &str = "recovery-plan";
 
 /// Returns the handler's decision, or why there is none.
-pub(super) async fn ask(
+pub(super) async fn submit(
     node: &Node,
     hub: &HubView,
     job: &RecoveryJob,
@@ -66,7 +66,7 @@ async fn find_or_start(
         tags: [(PLAN_TAG.to_owned(), job.plan.clone())].into(),
         ..StartOrchestration::default()
     };
-    match host.ask_now(&id, Command::StartOrchestration(start)).await? {
+    match host.submit_now(&id, Command::StartOrchestration(start)).await? {
         Reply::Refused(why) => Err(blocked(format!("its start was refused: {why:?}"))),
         _ => Ok(None),
     }

@@ -63,7 +63,7 @@ impl RecoveryHost for JobHost {
     }
 
     async fn propose(&self, (hub, partition): Group, operation: Operation) -> Result<(), Unavailable> {
-        self.hub(hub)?.ask_partition(partition, operation.into()).await.map(drop)
+        self.hub(hub)?.submit_to_partition(partition, operation.into()).await.map(drop)
     }
 
     async fn cursors(&self, (hub, partition): Group) -> Result<Vec<Cursors>, Unavailable> {

@@ -22,7 +22,7 @@ pub fn parked_messages<'a>(
 
 async fn list(node: &Node, hub: &Hub) -> Result<Vec<ParkedMessage>, OperationError> {
     let mut found = Vec::new();
-    if !node.catalog().has_edition(RECOVERY_SINCE).await? {
+    if !node.catalog().has_cluster_version(RECOVERY_SINCE).await? {
         return Ok(found);
     }
     for from in 0..hub.partitions() {
@@ -77,8 +77,8 @@ pub fn resolve_parked<'a>(
         for message in chosen {
             let id = ParkedId { to: message.to, sequence: message.sequence };
             let operation = Operation::ResolveParked(ResolveParked { id, resend });
-            let reply =
-                hub.ask_partition(PartitionId(message.from), operation.into()).await.map_err(|why| {
+            let reply = hub.submit_to_partition(PartitionId(message.from), operation.into()).await.map_err(
+                |why| {
                     if resolved.is_empty() {
                         return why.into();
                     }
@@ -87,7 +87,8 @@ pub fn resolve_parked<'a>(
                         message.id
                     );
                     OperationError::Coded(&codes::OUTCOME_UNKNOWN, why)
-                })?;
+                },
+            )?;
             resolved.extend(matches!(reply, Reply::Done).then_some(message));
         }
         Ok(resolved)

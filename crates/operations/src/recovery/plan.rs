@@ -11,7 +11,7 @@ use api::RecoverRequest;
 use engine::catalog::recovery::{
     PartitionRecovery, RECOVERY_SINCE, RecoveryJob, RecoveryStage, Selection, Trigger,
 };
-use engine::catalog::{AdminOp, Command, HubView, NodeState, NodeView, RaiseEdition, Refusal};
+use engine::catalog::{AdminOp, Command, HubView, NodeState, NodeView, RaiseClusterVersion, Refusal};
 use engine::id::{NodeId, PartitionId};
 use engine::recovery::{Evidence, Loss, Survivors};
 use futures_util::future::BoxFuture;
@@ -104,7 +104,7 @@ pub(super) fn plan_for<'a>(
         let unreadable =
             unreadable.map(|why| format!("The backup is not used, and may hold later writes: {why}."));
         situation.check_copies(request)?;
-        job.plan = hash(&job, layout.cluster_settings.edition());
+        job.plan = hash(&job, layout.cluster_settings.cluster_version());
         if request.plan.as_ref().is_some_and(|approved| *approved != job.plan) {
             return Err(stale(name));
         }
@@ -236,7 +236,7 @@ impl Situation<'_> {
                 ))
             })?);
         }
-        let (needed, why) = if self.layout.cluster_settings.edition() < RECOVERY_SINCE {
+        let (needed, why) = if self.layout.cluster_settings.cluster_version() < RECOVERY_SINCE {
             (lost.clone(), "recovery must raise the cluster version, which waits for the unreachable nodes")
         } else {
             (
@@ -313,7 +313,7 @@ impl Situation<'_> {
             (!dead.is_empty()).then(|| {
                 format!("You attest that {dead} can never run again. They are removed, with any writes queued on them.")
             }),
-            (self.layout.cluster_settings.edition() < RECOVERY_SINCE).then(|| {
+            (self.layout.cluster_settings.cluster_version() < RECOVERY_SINCE).then(|| {
                 format!("The cluster version rises to {RECOVERY_SINCE} despite any hold, which rules out a rollback.")
             }),
             job.accept_single_copy.then(|| "The partitions may accept writes while they have one replica.".to_owned()),
@@ -339,11 +339,14 @@ pub fn start<'a>(
                 .record_audit_event(by, audit_event(AdminOp::RecoverPartitions, name, &detail))
                 .await?;
         }
-        if plan.layout.cluster_settings.edition() < RECOVERY_SINCE {
+        if plan.layout.cluster_settings.cluster_version() < RECOVERY_SINCE {
             // Each node has either reported, which older versions cannot, or is attested dead.
             let nodes = plan.layout.nodes.iter().map(|it| it.id.0).collect();
             node.catalog()
-                .change_hub(name, Command::RaiseEdition(RaiseEdition { to: RECOVERY_SINCE, nodes }))
+                .change_hub(
+                    name,
+                    Command::RaiseClusterVersion(RaiseClusterVersion { to: RECOVERY_SINCE, nodes }),
+                )
                 .await?;
         }
         let job = Box::new(RecoveryJob { by: by.to_owned(), ..plan.job.clone() });

@@ -15,7 +15,7 @@ use runtime::observe::codes;
 use crate::admin::check_lock;
 use crate::admin::convert::parse_span;
 use crate::admin::planner::Step;
-use crate::backup::require_edition;
+use crate::backup::require_cluster_version;
 
 const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -38,7 +38,7 @@ pub fn set_policy<'a>(
     by: &'a str,
 ) -> BoxFuture<'a, Result<api::RecoveryPolicy, OperationError>> {
     Box::pin(async move {
-        require_edition(node).await?;
+        require_cluster_version(node).await?;
         let (hub, _) = node.current_hub(name).await?;
         let policy = changed(hub.recovery.as_deref().cloned().unwrap_or_default(), name, change)
             .map_err(|why| OperationError::Coded(&codes::RECOVERY_REFUSED, why))?;

@@ -41,7 +41,7 @@ pub(super) struct Report {
     pub(super) inspected: Option<Result<String, String>>,
 }
 
-pub(super) async fn ask(node: &Node, to: NodeId, query: Question, within: Duration) -> Option<Report> {
+pub(super) async fn submit(node: &Node, to: NodeId, query: Question, within: Duration) -> Option<Report> {
     CALL.call(node.gateway(), to, &query, within).await
 }
 

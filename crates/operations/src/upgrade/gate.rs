@@ -25,7 +25,7 @@ fn allow(action: Kind, nodes: Vec<String>) -> UpgradeStep {
 pub async fn next_step(node: &Node, only: Option<&str>) -> Result<UpgradeStep, OperationError> {
     let upgrades = node.catalog().upgrades().await?;
     let layout = Box::pin(node.layout()).await?;
-    if layout.cluster_settings.edition() < UPGRADES_SINCE {
+    if layout.cluster_settings.cluster_version() < UPGRADES_SINCE {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
     let only = only.map(|name| find_node(&layout, name)).transpose()?;

@@ -65,7 +65,7 @@ pub(super) fn member(layout: &Layout, id: NodeId) -> Member {
 pub(super) async fn of_cluster(node: &Node, layout: &Layout, upgrade: &Upgrade) -> Observation {
     let ids = node_ids(node, layout);
     let calls: Vec<_> =
-        ids.iter().map(|id| agent::ask(node, *id, agent::Question::default(), REPORT_WAIT)).collect();
+        ids.iter().map(|id| agent::submit(node, *id, agent::Question::default(), REPORT_WAIT)).collect();
     let reports = join_all(calls).await;
     let mut seen = Observation { voters: node.voter_sets(layout).await, ..Observation::default() };
     for (id, report) in ids.into_iter().zip(reports) {

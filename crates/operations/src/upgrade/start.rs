@@ -70,7 +70,7 @@ async fn draft(
         by: by.to_owned(),
         ..Upgrade::default()
     };
-    if !node.catalog().has_edition(UPGRADES_SINCE).await? {
+    if !node.catalog().has_cluster_version(UPGRADES_SINCE).await? {
         return Err(HubError::Barred(Refusal::NodesOlder).into());
     }
     let earlier = node.catalog().upgrades().await?;
@@ -120,7 +120,7 @@ pub async fn upgrade_cluster(
 async fn inspect_binaries(node: &Node, layout: &Layout, upgrade: &mut Upgrade) -> Result<(), OperationError> {
     let ids = observe::node_ids(node, layout);
     let query = agent::Question { binary: upgrade.binary.clone(), sha256: upgrade.target.clone() };
-    let calls: Vec<_> = ids.iter().map(|id| agent::ask(node, *id, query.clone(), INSPECT_WAIT)).collect();
+    let calls: Vec<_> = ids.iter().map(|id| agent::submit(node, *id, query.clone(), INSPECT_WAIT)).collect();
     for (id, report) in ids.into_iter().zip(join_all(calls).await) {
         let name = observe::member(layout, id).name;
         let report = report.ok_or_else(|| {

@@ -21,7 +21,7 @@ pub(crate) fn start(partitions: usize) -> anyhow::Result<Vec<Server>> {
     for name in ["n2", "n3"] {
         nodes.push(join(&nodes[0], name)?);
     }
-    nodes[0].ask(&["hub", "create", "default", "--partitions", &partitions.to_string()])?;
+    nodes[0].run_json(&["hub", "create", "default", "--partitions", &partitions.to_string()])?;
     until(|| {
         let all = listed(&nodes[2])?;
         let voters = |partition: &Value| partition["voters"].as_array().map_or(0, Vec::len);

@@ -75,7 +75,7 @@ impl Server {
     }
 
     /// Runs a CLI command against the server and returns its JSON.
-    pub(crate) fn ask(&self, arguments: &[&str]) -> anyhow::Result<Value> {
+    pub(crate) fn run_json(&self, arguments: &[&str]) -> anyhow::Result<Value> {
         let server = format!("http://{}", self.http);
         outlast(&[&["--server", &server], arguments].concat())
     }

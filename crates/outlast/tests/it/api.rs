@@ -109,9 +109,9 @@ fn server(scratch: &Scratch) -> Server {
     let server = Server::ready(&data, Program::start(&mut command));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     runtime.block_on(live(&server)).expect("the server answers");
-    server.ask(&["instance", "start", "greeting", "--id", "pending", "--input", "{\"name\":\"you\"}"]);
+    server.run_json(&["instance", "start", "greeting", "--id", "pending", "--input", "{\"name\":\"you\"}"]);
     for name in asked_about("schedules") {
-        server.ask(&["schedule", "create", &name, "--orchestration", "greeting", "--cron", "0 3 * * *"]);
+        server.run_json(&["schedule", "create", &name, "--orchestration", "greeting", "--cron", "0 3 * * *"]);
     }
     server
 }
@@ -150,7 +150,7 @@ fn holds(place: &str, instances: &str) {
     let output = Program::start(&mut schemathesis).may_take(GENERATING).succeeded();
     assert!(output.contains("No issues found"), "{output}");
     // The server has survived all requests.
-    server.ask(&["status"]);
+    server.run_json(&["status"]);
     // The requests hit existing instances, not only invented ids.
     let successes = answered_well(&server, &format!("{place}{instances}"));
     assert!(successes >= ANSWERED_WELL_MIN, "only {successes} requests about instances succeeded");

@@ -65,7 +65,7 @@ fn a_flipped_bit_in_the_log_is_refused_with_file_and_position() {
     assert!(advice.contains("outlast cluster restore"), "{advice}");
     // Inspection changed nothing, so flipping the bit back repairs the WAL.
     flip(&segment, middle);
-    Server::start(&data).ask(&["status"]);
+    Server::start(&data).run_json(&["status"]);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn node_whose_wal_was_removed_stops_acknowledging_and_reports_why() {
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let server = Server::start_with(&data, &[("OUTLAST_HUBS__PARTITIONS", "1")]);
-    server.ask(&["instance", "start", "order"]);
+    server.run_json(&["instance", "start", "order"]);
     std::fs::remove_dir_all(data.join("log")).expect("the files can be removed");
     let start = || server.outlast(&["instance", "start", "order"]);
     assert!(!start().ended().success());
@@ -88,7 +88,7 @@ fn a_node_whose_directory_is_swapped_for_a_copy_acknowledges_nothing_that_the_co
     let scratch = Scratch::new();
     let (data, moved_path) = (scratch.join("data"), scratch.join("data.old"));
     let mut server = Server::start_with(&data, &[("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1h")]);
-    server.ask(&["instance", "start", "order", "--id", "before"]);
+    server.run_json(&["instance", "start", "order", "--id", "before"]);
     server.signal("STOP");
     std::fs::rename(&data, &moved_path).expect("the data can be moved");
     Program::start(std::process::Command::new("cp").arg("-a").args([&moved_path, &data])).succeeded();
@@ -96,7 +96,7 @@ fn a_node_whose_directory_is_swapped_for_a_copy_acknowledges_nothing_that_the_co
     assert!(!server.outlast(&["instance", "start", "order"]).ended().success());
     until_it_is(|| server.log(), |log| log.contains("was moved, replaced or removed"));
     server.kill_and_restart();
-    server.ask(&["instance", "show", "before"]);
+    server.run_json(&["instance", "show", "before"]);
 }
 
 #[test]
@@ -106,15 +106,15 @@ fn a_table_file_that_is_replaced_under_a_node_stops_its_partition_and_loses_noth
     let scratch = Scratch::new();
     let (data, copy) = (scratch.join("data"), scratch.join("copy"));
     let mut server = Server::start_with(&data, SETTINGS);
-    server.ask(&["instance", "start", "order", "--id", "before"]);
+    server.run_json(&["instance", "start", "order", "--id", "before"]);
     until_it_is(|| server.metrics(), |lines| lines.iter().any(|it| it == "outlast_rows_unstored_bytes 0"));
     let file = data.join("tables").join("hub-1-partition-0.redb");
     std::fs::copy(&file, &copy).and_then(|_| std::fs::rename(&copy, &file)).expect("as rsync does");
-    server.ask(&["instance", "start", "order", "--id", "after"]);
+    server.run_json(&["instance", "start", "order", "--id", "after"]);
     until_it_is(|| server.log(), |log| log.contains("removed or replaced while in use"));
     server.outlast(&["instance", "start", "order"]).failed_with(UNAVAILABLE);
     server.kill_and_restart();
-    server.ask(&["instance", "show", "after"]);
+    server.run_json(&["instance", "show", "after"]);
 }
 
 #[test]
@@ -124,10 +124,10 @@ fn single_node_resumes_after_salvaging_a_wal_with_only_obsolete_records_corrupt(
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let mut server = Server::start_with(&data, SETTINGS);
-    server.ask(&["instance", "start", "order", "--id", "whose-record-rots"]);
+    server.run_json(&["instance", "start", "order", "--id", "whose-record-rots"]);
     // Supersede the other records that were written with that start.
-    server.ask(&["hub", "create", "another"]);
-    server.ask(&["instance", "start", "order", "--id", "later"]);
+    server.run_json(&["hub", "create", "another"]);
+    server.run_json(&["instance", "start", "order", "--id", "later"]);
     until_it_is(
         || server.metrics(),
         |lines| lines.iter().any(|line| line == "outlast_rows_unstored_bytes 0"),
@@ -146,7 +146,7 @@ fn single_node_resumes_after_salvaging_a_wal_with_only_obsolete_records_corrupt(
     assert!(output.contains("OL-S012"), "{output}");
     let server = Server::start(&data);
     for id in ["whose-record-rots", "later"] {
-        server.ask(&["instance", "show", id]);
+        server.run_json(&["instance", "show", id]);
     }
 }
 
@@ -166,7 +166,7 @@ fn torn_last_write_is_not_corruption() {
     let remaining = usize::try_from(length - used - 1).unwrap_or(usize::MAX);
     at.write_all(&vec![0xa5; remaining.min(100)]).expect("the log can be written");
     drop(file);
-    Server::start(&data).ask(&["status"]);
+    Server::start(&data).run_json(&["status"]);
 }
 
 /// Simulates a kill between naming a segment and its first write.
@@ -181,14 +181,14 @@ fn begin_a_segment(data: &Path) {
 fn two_of_three_nodes_resume_once_an_operator_force_ends_recovery_on_one() {
     let mut cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
-    cluster.ask(0, &["instance", "start", "order", "--id", "before"]);
+    cluster.run_json(0, &["instance", "start", "order", "--id", "before"]);
     cluster.kill(2);
     cluster.kill(1);
     let data = cluster.nodes[1].data.clone();
     begin_a_segment(&data);
     cluster.start_again(1);
     until_it_is(|| cluster.nodes[1].log(), |log| log.contains("OL-5005"));
-    cluster.ask_until(1, &["status"], |status| status["warnings"].to_string().contains("OL-5005"));
+    cluster.poll_json(1, &["status"], |status| status["warnings"].to_string().contains("OL-5005"));
     cluster.kill(1);
 
     let doctor = |more: &[&str]| Program::start(outlast().args(["doctor", "--data"]).arg(&data).args(more));
@@ -200,6 +200,6 @@ fn two_of_three_nodes_resume_once_an_operator_force_ends_recovery_on_one() {
     assert!(!doctor(&[]).succeeded().contains("OL-5005"));
 
     cluster.start_again(1);
-    cluster.ask_until(0, &["instance", "show", "before"], |shown| shown["id"] == "before");
-    cluster.ask(0, &["instance", "start", "order", "--id", "after"]);
+    cluster.poll_json(0, &["instance", "show", "before"], |shown| shown["id"] == "before");
+    cluster.run_json(0, &["instance", "start", "order", "--id", "after"]);
 }

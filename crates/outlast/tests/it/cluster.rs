@@ -194,7 +194,7 @@ impl Cluster {
         let site = |(name, witness)| Some(Site { name, events: events.to_owned(), silence_max, witness });
         let cluster = Self::start_at(nodes, (sites.map(site), &[]), is_up);
         // With these short timeouts, a worker that is slow to start would lose the hub to its standby.
-        cluster.ask(0, &["lease", "follow-workers", "default", "off"]);
+        cluster.run_json(0, &["lease", "follow-workers", "default", "off"]);
         cluster
     }
 
@@ -209,13 +209,13 @@ impl Cluster {
     }
 
     /// Runs a CLI command against a node. It must succeed.
-    pub(crate) fn ask(&self, node: usize, arguments: &[&str]) -> Value {
-        self.nodes[node].server().ask(arguments)
+    pub(crate) fn run_json(&self, node: usize, arguments: &[&str]) -> Value {
+        self.nodes[node].server().run_json(arguments)
     }
 
     /// Repeats a command until its output matches.
-    pub(crate) fn ask_until(&self, node: usize, arguments: &[&str], is: impl Fn(&Value) -> bool) -> Value {
-        self.nodes[node].server().ask_until(arguments, is)
+    pub(crate) fn poll_json(&self, node: usize, arguments: &[&str], is: impl Fn(&Value) -> bool) -> Value {
+        self.nodes[node].server().poll_json(arguments, is)
     }
 
     pub(crate) fn kill(&mut self, node: usize) {
@@ -232,7 +232,7 @@ impl Cluster {
     }
 
     /// Runs a CLI command against a node. It must exit with this code.
-    pub(crate) fn ask_expecting_exit(&self, node: usize, arguments: &[&str], code: i32) -> String {
+    pub(crate) fn run_expecting_exit(&self, node: usize, arguments: &[&str], code: i32) -> String {
         self.nodes[node].server().outlast(arguments).failed_with(code)
     }
 
@@ -255,7 +255,7 @@ impl Cluster {
             cluster.add(reached, site);
             is_up(cluster.nodes.len() - 1, cluster.nodes.last().and_then(|node| node.server().peers()));
         }
-        cluster.nodes[0].server().ask(&["hub", "create", "default", "--partitions", "4"]);
+        cluster.nodes[0].server().run_json(&["hub", "create", "default", "--partitions", "4"]);
         cluster.has_leaders();
         cluster.can_lose_one();
         cluster
@@ -263,7 +263,7 @@ impl Cluster {
 
     /// Waits until the catalog also has three voters. Nodes soon stop serving without it.
     fn can_lose_one(&self) {
-        self.ask_until(2, &["cluster", "plan"], |plan| {
+        self.poll_json(2, &["cluster", "plan"], |plan| {
             let hubs = plan["hubs"].as_array().cloned().unwrap_or_default();
             !hubs.is_empty() && hubs.iter().all(|hub| hub["losses"].as_u64() > Some(1))
         });
@@ -271,11 +271,11 @@ impl Cluster {
 
     /// Waits until all nodes are reachable and balanced, because a catalog move can leave an outcome unknown.
     pub(crate) fn is_at_rest(&self) {
-        self.ask_until(2, &["node", "list"], |listed| {
+        self.poll_json(2, &["node", "list"], |listed| {
             let all = listed["nodes"].as_array().into_iter().flatten();
             all.filter(|node| node["silent_since"].is_null()).count() == self.nodes.len()
         });
-        self.ask_until(2, &["cluster", "plan"], |plan| plan["moves"].as_array().is_some_and(Vec::is_empty));
+        self.poll_json(2, &["cluster", "plan"], |plan| plan["moves"].as_array().is_some_and(Vec::is_empty));
         self.can_lose_one();
     }
 
@@ -299,7 +299,7 @@ impl Cluster {
         self.nodes.push(Node { data, reached, grpc, http, site, settings, server: None });
         if self.nodes.len() == 1 {
             let mut alone = Server::start(&self.nodes[0].data);
-            alone.ask(&["--hub", ATTIC, "instance", "start", "keepsake", "--id", "keepsake"]);
+            alone.run_json(&["--hub", ATTIC, "instance", "start", "keepsake", "--id", "keepsake"]);
             assert!(alone.stop().success());
             self.admin("init", &["--name", &name, "--address", &address]);
             return self.nodes[0].start(&[]);
@@ -321,7 +321,7 @@ impl Cluster {
                 && replicas.iter().all(|replica| replica["node_name"] != lost)
         };
         for hub in ["default", ATTIC] {
-            self.ask_until(node, &["partition", "list", hub], |listed| {
+            self.poll_json(node, &["partition", "list", hub], |listed| {
                 listed["partitions"].as_array().is_some_and(|all| all.iter().all(is_whole))
             });
         }
@@ -348,7 +348,7 @@ impl Cluster {
         let is_whole =
             |partition: &Value| partition["voters"].as_array().is_some_and(|voters| voters.len() == 3);
         for hub in ["default", ATTIC] {
-            self.ask_until(2, &["partition", "list", hub], |listed| {
+            self.poll_json(2, &["partition", "list", hub], |listed| {
                 let partitions = listed["partitions"].as_array().cloned().unwrap_or_default();
                 !partitions.is_empty() && partitions.iter().all(is_whole)
             });
@@ -357,19 +357,19 @@ impl Cluster {
 
     /// Moves leadership of a partition of `default`, retrying until the target replica has caught up.
     pub(crate) fn move_leader(&self, partition: &str, to: &str) {
-        self.ask_until(0, &["partition", "show", "default", partition], |shown| {
+        self.poll_json(0, &["partition", "show", "default", partition], |shown| {
             shown["replicas"]
                 .as_array()
                 .into_iter()
                 .flatten()
                 .any(|it| it["node_name"] == to && it["lag"] == 0)
         });
-        self.ask(0, &["partition", "move-leader", "default", partition, "--to", to]);
+        self.run_json(0, &["partition", "move-leader", "default", partition, "--to", to]);
     }
 
     /// Moves leadership of all partitions of `default` to one node.
     pub(crate) fn move_leaders(&self, to: &str) {
-        let listed = self.ask(0, &["partition", "list", "default"]);
+        let listed = self.run_json(0, &["partition", "list", "default"]);
         for partition in 0..listed["partitions"].as_array().expect("a list").len() {
             self.move_leader(&partition.to_string(), to);
         }
@@ -377,7 +377,7 @@ impl Cluster {
 
     /// Checks that the last node sees the data from before the cluster was formed.
     fn has_kept(&self) {
-        let kept = self.nodes[2].server().ask(&["--hub", ATTIC, "instance", "show", "keepsake"]);
+        let kept = self.nodes[2].server().run_json(&["--hub", ATTIC, "instance", "show", "keepsake"]);
         assert_eq!(kept["status"], "pending", "{kept}");
     }
 }
@@ -455,7 +455,7 @@ fn permanently_lost_node_is_replaced_and_the_next_loss_is_survived() {
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     cluster.kill(0);
     cluster.does_without("n1", 1);
-    let status = cluster.ask(1, &["status"]);
+    let status = cluster.run_json(1, &["status"]);
     let warnings = status["warnings"].as_array().cloned().unwrap_or_default();
     let is_named = |warning: &Value| {
         warning["code"] == "OL-5033"
@@ -480,7 +480,7 @@ fn graceful_stop_transfers_leadership_without_client_errors() {
 #[test]
 fn lone_survivor_reports_it_promptly_and_resumes_when_a_peer_returns() {
     let mut cluster = Cluster::of_three();
-    cluster.ask_until(2, &["status"], |status| status["ready"] == true);
+    cluster.poll_json(2, &["status"], |status| status["ready"] == true);
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
     let alone = cluster.nodes[2].server();
@@ -514,16 +514,17 @@ fn writes_queued_on_a_lone_survivor_outlive_its_restart_and_apply_once() {
     cluster.kill(0);
     cluster.kill(1);
     let queue = "--queue-when-unreachable";
-    let started = cluster.ask(2, &["instance", "start", "counts", "--id", "late", "--input", "0", queue]);
+    let started =
+        cluster.run_json(2, &["instance", "start", "counts", "--id", "late", "--input", "0", queue]);
     assert_eq!(started["queued"], 1, "{started}");
     for (amount, number) in [("4", 2), ("6", 3)] {
-        let raised = cluster.ask(2, &["instance", "raise", "late", "go", "--data", amount, queue]);
+        let raised = cluster.run_json(2, &["instance", "raise", "late", "go", "--data", amount, queue]);
         assert_eq!(raised["instances"][0]["queued"], number, "{raised}");
     }
     cluster.kill(2);
     cluster.start_again(2);
     let states = |cluster: &Cluster| -> Vec<String> {
-        let listed = cluster.ask(2, &["node", "queued", "list"]);
+        let listed = cluster.run_json(2, &["node", "queued", "list"]);
         let all = listed["queued"].as_array().expect("a list").iter();
         all.map(|write| write["state"].as_str().expect("a word").to_owned()).collect()
     };
@@ -536,22 +537,22 @@ fn writes_queued_on_a_lone_survivor_outlive_its_restart_and_apply_once() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
     let worker = runtime.block_on(crate::rust::worker(cluster.nodes[0].server(), "default"));
     // The instance ends at a count of 10, which a duplicate event would exceed.
-    let ended = cluster.ask(0, &["instance", "wait", "late"]);
+    let ended = cluster.run_json(0, &["instance", "wait", "late"]);
     assert_eq!((&ended["status"], &ended["output"]), (&"completed".into(), &10.into()), "{ended}");
     runtime.block_on(worker.stop());
 }
 
 /// With three nodes, replicas have no destination. A drain must be forced, and can be undone.
 fn none_of_three_is_taken_out(cluster: &Cluster) {
-    let listed = cluster.ask(1, &["node", "list"]);
+    let listed = cluster.run_json(1, &["node", "list"]);
     assert_eq!(listed["nodes"].as_array().map(Vec::len), Some(3), "{listed}");
-    let output = cluster.ask_expecting_exit(1, &["node", "drain", "n3"], 1);
+    let output = cluster.run_expecting_exit(1, &["node", "drain", "n3"], 1);
     assert!(output.contains("OL-2062") && output.contains("could not leave n3"), "{output}");
-    assert_eq!(cluster.ask(1, &["node", "drain", "n3", "--force"])["state"], "draining");
-    assert_eq!(cluster.ask(1, &["node", "drain", "n3"])["state"], "draining", "nothing changes");
-    let output = cluster.ask_expecting_exit(1, &["node", "remove", "n3", "--yes"], 1);
+    assert_eq!(cluster.run_json(1, &["node", "drain", "n3", "--force"])["state"], "draining");
+    assert_eq!(cluster.run_json(1, &["node", "drain", "n3"])["state"], "draining", "nothing changes");
+    let output = cluster.run_expecting_exit(1, &["node", "remove", "n3", "--yes"], 1);
     assert!(output.contains("OL-2061") && output.contains("are placed on n3"), "{output}");
-    assert_eq!(cluster.ask(1, &["node", "resume", "n3"])["state"], "active");
+    assert_eq!(cluster.run_json(1, &["node", "resume", "n3"])["state"], "active");
 }
 
 #[test]
@@ -560,7 +561,7 @@ fn operator_moves_and_rebuilds_a_replica_and_removes_a_node() {
     none_of_three_is_taken_out(&cluster);
     cluster.add(straight(), None);
     let shown = || -> (Vec<String>, Value) {
-        let partition = cluster.ask(1, &["partition", "show", ATTIC, "0"]);
+        let partition = cluster.run_json(1, &["partition", "show", ATTIC, "0"]);
         let replicas = partition["replicas"].as_array().expect("a list").iter();
         let names = replicas.filter_map(|replica| replica["node_name"].as_str().map(str::to_owned));
         (names.collect(), partition)
@@ -588,7 +589,7 @@ fn operator_moves_and_rebuilds_a_replica_and_removes_a_node() {
         all.filter(|name| !nodes.iter().any(|node| node == name)).collect::<String>()
     };
     let output =
-        cluster.ask_expecting_exit(1, &["partition", "add-replica", ATTIC, "0", "--on", &shown().0[0]], 1);
+        cluster.run_expecting_exit(1, &["partition", "add-replica", ATTIC, "0", "--on", &shown().0[0]], 1);
     assert!(output.contains("OL-2086"), "{output}");
     let (_, before) = shown();
     change(&|nodes| {
@@ -598,7 +599,7 @@ fn operator_moves_and_rebuilds_a_replica_and_removes_a_node() {
     });
     let (_, after) = change(&|nodes| [on("rebuild", &nodes[0]), vec!["--yes".to_owned()]].concat());
     assert!(after["version"].as_u64() >= before["version"].as_u64().map(|version| version + 2), "{after}");
-    let removed = cluster.ask(1, &["node", "decommission", "n1", "--yes"]);
+    let removed = cluster.run_json(1, &["node", "decommission", "n1", "--yes"]);
     assert_eq!(removed["state"], "removed", "{removed}");
     cluster.has_replaced("n1", 1);
 }

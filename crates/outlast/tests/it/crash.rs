@@ -112,7 +112,7 @@ fn start_and_end_events_are_delivered_in_order_across_kills() {
     let scratch = Scratch::new();
     let server = Server::start_with(&scratch.join("data"), settings.leak());
     // A partition retains events only once it knows the subscription.
-    server.ask(&["hub", "create", "default", "--partitions", "1"]);
+    server.run_json(&["hub", "create", "default", "--partitions", "1"]);
     until_it_is(|| server.outlast(&["events", "subscriptions"]).ended(), |status| status.success());
     let mut shop = Shop::at(scratch, server, python_worker);
     for what in ["acknowledged", "finished"] {

@@ -23,12 +23,12 @@ fn workers_like_those_of_newer_java_sdks_are_served() {
 fn requests_that_other_servers_accept_are_accepted() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
-    server.ask(&["hub", "create", "Reusing", "--partitions", "2"]);
-    server.ask(&["hub", "limit", "Reusing", "--id-reuse-policy", "replace_finished"]);
+    server.run_json(&["hub", "create", "Reusing", "--partitions", "2"]);
+    server.run_json(&["hub", "limit", "Reusing", "--id-reuse-policy", "replace_finished"]);
     server.kill_and_restart();
     Program::start(python("client_habits.py").args([server.grpc(), server.http()])).succeeded();
 
-    let input = &server.ask(&["instance", "show", "unusual"])["input"];
+    let input = &server.run_json(&["instance", "show", "unusual"])["input"];
     assert_eq!((input["half"].as_str(), input["plain"].as_u64()), (Some(r#""\ud83d""#), Some(1)));
     for command in ["show", "history"] {
         assert!(server.outlast(&["instance", command, "unusual"]).succeeded().contains("[[["));

@@ -81,7 +81,7 @@ fn reducing_a_backup_or_replacing_histories_waits_for_a_second_person() {
     let store = file_url(&scratch.join("store"));
     let server = backed_up(&scratch, &store);
     run(&server, "--hub orders instance terminate order-1 --yes");
-    server.ask_until(&words("--hub orders instance show order-1"), |it| it["status"] == "terminated");
+    server.poll_json(&words("--hub orders instance show order-1"), |it| it["status"] == "terminated");
     run(&server, &plan(&server, &scratch, "second_person = true"));
     run(&server, &format!("backup enable orders --to {store} --keep 8d"));
     let shorter = format!("[hubs.orders]\nbackup = {{ to = '{store}', keep_days = 2 }}");
@@ -127,7 +127,7 @@ fn drill_cleanup_removes_its_renamed_hub_but_not_a_similar_hub_or_its_backup() {
     refused(&server, &format!("hub delete {similar} --yes"), LOCKED);
 
     run(&server, "drill abort 1");
-    server.ask_until(&words("drill show 1"), |it| it["cleaned_up"] == true);
+    server.poll_json(&words("drill show 1"), |it| it["cleaned_up"] == true);
     let hubs = run(&server, "hub list");
     let names = hubs["hubs"].as_array().expect("a list").iter().filter_map(|it| it["name"].as_str());
     assert_eq!(Vec::from_iter(names.filter(|it| it.starts_with(hub))), [&similar]);

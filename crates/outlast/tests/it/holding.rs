@@ -16,9 +16,9 @@ fn words(line: &str) -> Vec<&str> {
 
 fn holding_server(scratch: &Scratch) -> Server {
     let server = Server::start(&scratch.join("data"));
-    server.ask(&words("instance list"));
-    assert_eq!(server.ask(&words("hub limit default"))["on_nondeterminism"], "fail");
-    server.ask(&words("hub limit default --on-nondeterminism hold"));
+    server.run_json(&words("instance list"));
+    assert_eq!(server.run_json(&words("hub limit default"))["on_nondeterminism"], "fail");
+    server.run_json(&words("hub limit default --on-nondeterminism hold"));
     server
 }
 
@@ -30,14 +30,14 @@ fn a_bad_release_is_reported_across_a_restart_and_undone_by_rolling_back() {
         |server: &Server, name: &str| Program::start(python("holding.py").args([&server.grpc(), name]));
     release(&server, "first").succeeded();
     let mut bad = release(&server, "bad");
-    server.ask_until(&words("hub show default"), |hub| hub["held"] == 4);
+    server.poll_json(&words("hub show default"), |hub| hub["held"] == 4);
     bad.kill();
     server.kill_and_restart();
 
     for (id, cause) in
         [("renames", "NonDeterminismError"), ("throws", "<missing>"), ("continues", "finished before")]
     {
-        let waiting = &server.ask(&["instance", "show", id])["waiting_for"];
+        let waiting = &server.run_json(&["instance", "show", id])["waiting_for"];
         let detail = waiting["detail"].to_string();
         assert!(
             waiting["kind"] == "held" && detail.contains(cause) && detail.contains("grpc-python"),
@@ -47,34 +47,40 @@ fn a_bad_release_is_reported_across_a_restart_and_undone_by_rolling_back() {
     until_it_is(|| server.get("/api/v1/health"), |it| it.contains("OL-3040") && it.contains("[worker 127."));
     until_it_is(|| server.get("/metrics"), |it| it.contains(r#"outlast_instances_held{hub="default"} 4"#));
     until_it_is(|| server.get("/ui/instance?hub=default&id=throws"), |it| it.contains("&lt;missing&gt;"));
-    server.ask(&words("instance terminate cancelled --yes"));
-    server.ask(&words("instance purge cancelled --yes"));
+    server.run_json(&words("instance terminate cancelled --yes"));
+    server.run_json(&words("instance purge cancelled --yes"));
     for (status, count) in [("held", 3), ("running", 3), ("stuck", 0)] {
-        let list = server.ask(&["instance", "list", "--status", status]);
+        let list = server.run_json(&["instance", "list", "--status", status]);
         assert_eq!(list["instances"].as_array().map(Vec::len), Some(count), "{status}");
     }
 
     release(&server, "rolled_back").succeeded();
-    server.ask_until(&words("hub show default"), |hub| hub["held"] == 0);
+    server.poll_json(&words("hub show default"), |hub| hub["held"] == 0);
 }
 
 #[test]
 fn new_hubs_hold_unless_the_command_or_cluster_file_says_otherwise() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    server.ask(&words("hub create a --partitions 1"));
+    server.run_json(&words("hub create a --partitions 1"));
     assert_eq!(
-        server.ask(&words("hub create b --partitions 1 --on-nondeterminism fail"))["on_nondeterminism"],
+        server.run_json(&words("hub create b --partitions 1 --on-nondeterminism fail"))["on_nondeterminism"],
         "fail"
     );
     let file = scratch.join("cluster.toml");
     let hubs = "[hubs.b]\non_nondeterminism = 'hold'\n[hubs.c]\n[hubs.d]\non_nondeterminism = 'fail'\n";
     std::fs::write(&file, hubs).expect("the folder is writable");
     let file = file.to_str().expect("UTF-8");
-    let planned = server.ask(&["cluster", "apply", file]);
-    server.ask(&["cluster", "apply", file, "--plan", planned["plan"].as_str().expect("a plan has an id")]);
+    let planned = server.run_json(&["cluster", "apply", file]);
+    server.run_json(&[
+        "cluster",
+        "apply",
+        file,
+        "--plan",
+        planned["plan"].as_str().expect("a plan has an id"),
+    ]);
     for (hub, policy) in [("a", "hold"), ("b", "hold"), ("c", "hold"), ("d", "fail")] {
-        assert_eq!(server.ask(&["hub", "limit", hub])["on_nondeterminism"], policy, "{hub}");
+        assert_eq!(server.run_json(&["hub", "limit", hub])["on_nondeterminism"], policy, "{hub}");
     }
 }
 
@@ -116,9 +122,9 @@ fn long_conversations_run_and_undeliverable_values_fail_their_operation() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     Program::start(python("conversations.py").arg(server.grpc())).succeeded();
-    let agent = server.ask_until(&words("instance show agent"), |it| it["work_item"].is_object());
+    let agent = server.poll_json(&words("instance show agent"), |it| it["work_item"].is_object());
     assert!(agent["history_bytes"].as_u64() > Some(8_000_000), "{agent}");
     assert_eq!(agent["work_item"]["code"], "OL-3041");
     until_it_is(|| server.get("/api/v1/health"), |it| it.contains("OL-3041") && it.contains("@memory@a"));
-    server.ask_until(&words("hub show default"), |hub| hub["stuck"] == 0 && hub["stuck_entities"] == 0);
+    server.poll_json(&words("hub show default"), |hub| hub["stuck"] == 0 && hub["stuck_entities"] == 0);
 }

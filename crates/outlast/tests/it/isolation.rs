@@ -19,8 +19,8 @@ fn scenario(name: &str, address: &str) {
 #[test]
 fn limits_and_crash_isolation_hold_across_partition_leaders() {
     let cluster = Cluster::of_three_with(&[("OUTLAST_WORK__REDELIVERIES_MAX", "2")]);
-    cluster.ask(1, &limit("--activity fragile --max-concurrent 2 --rate 50/s"));
-    cluster.ask(2, &limit("--activity hang --timeout 1s"));
+    cluster.run_json(1, &limit("--activity fragile --max-concurrent 2 --rate 50/s"));
+    cluster.run_json(2, &limit("--activity hang --timeout 1s"));
     cluster.is_at_rest();
     for (partition, node) in [("0", "n1"), ("1", "n2"), ("2", "n3"), ("3", "n1")] {
         cluster.move_leader(partition, node);
@@ -36,13 +36,13 @@ fn limits_are_validated_merged_and_kept_across_a_restart() {
     let mut server = Server::start(&scratch.join("data"));
     scenario("backlog", &server.grpc());
     scenario("oversized", &server.grpc());
-    let stuck = server.ask_until(&["instance", "show", "large"], |it| it["waiting_for"]["code"] == "OL-3009");
+    let stuck = server.poll_json(&["instance", "show", "large"], |it| it["waiting_for"]["code"] == "OL-3009");
     assert!(stuck["waiting_for"].to_string().contains("--max-work-item"), "{stuck}");
     until_it_is(|| server.get("/api/v1/health"), |it| it.contains("OL-3009") && it.contains("[worker 127."));
 
-    server.ask(&limit("--max-work-item 16MiB"));
-    server.ask(&limit("--activity mail --max-concurrent 2 --timeout 90s"));
-    server.ask(&limit("--activity mail --rate 30/min"));
+    server.run_json(&limit("--max-work-item 16MiB"));
+    server.run_json(&limit("--activity mail --max-concurrent 2 --timeout 90s"));
+    server.run_json(&limit("--activity mail --rate 30/min"));
     for (invalid, field) in [
         ("--activity mail --rate 0/s", "rate"),
         ("--activity mail --timeout 0s", "timeout"),
@@ -53,11 +53,11 @@ fn limits_are_validated_merged_and_kept_across_a_restart() {
     }
     server.kill_and_restart();
     let mail = json!({"name": "mail", "max_concurrent": 2, "rate": "30/m", "timeout": "90s"});
-    assert_eq!(server.ask(&limit(""))["activities"], json!([mail]));
-    server.ask(&["instance", "resume", "large"]);
+    assert_eq!(server.run_json(&limit(""))["activities"], json!([mail]));
+    server.run_json(&["instance", "resume", "large"]);
     scenario("resumed", &server.grpc());
 
-    let cleared = server.ask(&limit("--activity mail --clear"));
+    let cleared = server.run_json(&limit("--activity mail --clear"));
     assert_eq!((&cleared["activities"], &cleared["max_work_item"]), (&json!([]), &json!("16MiB")));
-    assert!(server.ask(&limit("--clear"))["max_work_item"].is_null());
+    assert!(server.run_json(&limit("--clear"))["max_work_item"].is_null());
 }

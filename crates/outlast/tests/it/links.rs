@@ -114,7 +114,7 @@ fn isolated_node_disconnects_its_workers_so_their_balancer_reroutes() {
 
 /// Repeats a local read of an instance until it satisfies `wanted`.
 fn seen(cluster: &Cluster, node: usize, more: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
-    cluster.ask_until(node, &[&["instance", "list", "--local"], more].concat(), wanted)
+    cluster.poll_json(node, &[&["instance", "list", "--local"], more].concat(), wanted)
 }
 
 #[test]
@@ -125,21 +125,21 @@ fn isolated_node_serves_stale_reads_with_their_age() {
         all.map(|instance| instance["id"].as_str().expect("an id").to_owned()).collect()
     };
     let age = |shown: &Value| shown["as_of"]["age_ms"].as_u64();
-    cluster.ask(1, &["instance", "start", "order", "--id", "before"]);
+    cluster.run_json(1, &["instance", "start", "order", "--id", "before"]);
     seen(&cluster, 0, &[], |shown| {
         age(shown).is_some() && shown["as_of"]["missing"].is_null() && ids(shown) == ["before"]
     });
     net.isolate(&[0], true);
-    cluster.ask(1, &["instance", "start", "order", "--id", "meanwhile"]);
+    cluster.run_json(1, &["instance", "start", "order", "--id", "meanwhile"]);
     let old = seen(&cluster, 0, &[], |shown| age(shown).is_some_and(|age| age > 5_000));
     assert_eq!(ids(&old), ["before"], "{old}");
     // A list has the age of its stalest partition, which may be a different one.
     let show = ["instance", "show", "before", "--local"];
-    let shown = cluster.ask_until(0, &show, |shown| age(shown).is_some_and(|age| age > 5_000));
+    let shown = cluster.poll_json(0, &show, |shown| age(shown).is_some_and(|age| age > 5_000));
     assert_eq!(shown["status"], "pending", "{shown}");
-    let hub = cluster.ask(0, &["hub", "show", "default", "--local"]);
+    let hub = cluster.run_json(0, &["hub", "show", "default", "--local"]);
     assert_eq!((&hub["instances"]["pending"], age(&hub).is_some()), (&1.into(), true), "{hub}");
-    let output = cluster.ask_expecting_exit(0, &["instance", "show", "before", "--max-age", "4s"], 6);
+    let output = cluster.run_expecting_exit(0, &["instance", "show", "before", "--max-age", "4s"], 6);
     assert!(output.contains("OL-4022"), "{output}");
     net.isolate(&[0], false);
     let healed_at = Instant::now();

@@ -96,7 +96,7 @@ fn new_user_exposes_a_node_by_following_the_guide() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(client.hello()).expect("the Rust SDK is admitted too");
 
-    let audited = server.ask(&["audit", "list"]);
+    let audited = server.run_json(&["audit", "list"]);
     let verbs: Vec<&str> = audited["deeds"]
         .as_array()
         .expect("a list")
@@ -104,11 +104,11 @@ fn new_user_exposes_a_node_by_following_the_guide() {
         .filter_map(|audit_event| audit_event["verb"].as_str())
         .collect();
     assert_eq!(verbs, ["create-hub", "create-credential", "create-credential"]);
-    assert_eq!(server.ask(&["audit", "verify"])["schema"], 1);
+    assert_eq!(server.run_json(&["audit", "verify"])["schema"], 1);
     let mark = server.outlast(&["--quiet", "-o", "ids", "audit", "verify"]).succeeded();
-    assert_eq!(server.ask(&["credential", "revoke", "ann", "--yes"])["name"], "ann");
+    assert_eq!(server.run_json(&["credential", "revoke", "ann", "--yes"])["name"], "ann");
     assert!(shell(&dir, "", &elsewhere).failed_with(3).contains("OL-2070"));
-    server.ask(&["audit", "verify", "--through", &mark]);
+    server.run_json(&["audit", "verify", "--through", &mark]);
     let forged = mark.replace(':', ":00");
     assert!(server.outlast(&["audit", "verify", "--through", &forged]).failed_with(8).contains("OL-2074"));
 

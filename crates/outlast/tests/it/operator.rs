@@ -35,7 +35,7 @@ fn two_servers_on_one_directory_are_refused() {
     let output = Program::start(&mut dev(&data, ANY_PORT, ANY_PORT)).failed_with(FAILURE);
     contains(&output, &[&data.to_string_lossy(), "another process"]);
     // The first one is not disturbed.
-    first.ask(&["status"]);
+    first.run_json(&["status"]);
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn sighup_does_not_stop_a_server_without_a_terminal() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
     server.signal("HUP");
-    server.ask(&["status"]);
+    server.run_json(&["status"]);
     assert!(server.stop().success());
 }
 
@@ -52,7 +52,7 @@ fn partly_failed_batch_reports_what_was_done() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     for id in ["first", "last"] {
-        server.ask(&["instance", "start", "nobody-runs-this", "--id", id]);
+        server.run_json(&["instance", "start", "nobody-runs-this", "--id", id]);
     }
     let output =
         server.outlast(&["instance", "terminate", "first", "none", "last", "-y"]).failed_with(NOT_FOUND);
@@ -116,7 +116,7 @@ fn a_server_that_was_killed_leaves_no_lock_behind() {
     let scratch = Scratch::new();
     let data = scratch.join("data");
     Server::start(&data).kill();
-    Server::start(&data).ask(&["status"]);
+    Server::start(&data).run_json(&["status"]);
 }
 
 #[test]
@@ -126,8 +126,8 @@ fn not_found_has_its_own_exit_code() {
     let output = server.outlast(&["instance", "show", "nobody"]).failed_with(NOT_FOUND);
     contains(&output, &["nobody", "nothing was changed", "next:", "code:"]);
     server.outlast(&["--hub", "no-such-hub", "instance", "list"]).failed_with(NOT_FOUND);
-    server.ask(&["hub", "create", "short-lived"]);
-    server.ask(&["hub", "delete", "short-lived", "--yes"]);
+    server.run_json(&["hub", "create", "short-lived"]);
+    server.run_json(&["hub", "delete", "short-lived", "--yes"]);
     let output = server.outlast(&["--hub", "short-lived", "instance", "list"]).failed_with(NOT_FOUND);
     contains(&output, &["short-lived", "deleted"]);
     server.outlast(&["--hub", "no/hub", "instance", "list"]).failed_with(USAGE);
@@ -148,10 +148,10 @@ fn a_hub_that_was_never_created_is_unknown_to_a_production_server() {
     }
     let output = Program::start(python("unknown_hub.py").args([&server.grpc(), "orders"])).succeeded();
     contains(&output, &["start: NOT_FOUND", "worker: NOT_FOUND", "orders"]);
-    let hubs = server.ask(&["hub", "list"]).to_string();
+    let hubs = server.run_json(&["hub", "list"]).to_string();
     assert!(!hubs.contains("orders"), "asking for it has created it: {hubs}");
-    server.ask(&["hub", "create", "orders"]);
-    server.ask(&["--hub", "orders", "instance", "start", "greeting", "--id", "greeting-1"]);
+    server.run_json(&["hub", "create", "orders"]);
+    server.run_json(&["--hub", "orders", "instance", "start", "greeting", "--id", "greeting-1"]);
 }
 
 #[test]
@@ -235,10 +235,10 @@ fn offline_commands_have_reliable_output_for_scripts() {
 fn hub_reports_when_its_activities_may_run() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    let mode = |hub: &str| server.ask(&["hub", "show", hub])["mode"].clone();
-    server.ask(&["hub", "create", "careful"]);
+    let mode = |hub: &str| server.run_json(&["hub", "show", hub])["mode"].clone();
+    server.run_json(&["hub", "create", "careful"]);
     assert_eq!(mode("careful"), "conservative");
-    server.ask(&["hub", "create", "fast", "--mode", "speculative"]);
+    server.run_json(&["hub", "create", "fast", "--mode", "speculative"]);
     assert_eq!(mode("fast"), "speculative");
     contains(&server.outlast(&["hub", "list"]).succeeded(), &["MODE", "conservative", "speculative"]);
     server.outlast(&["hub", "create", "other", "--mode", "reckless"]).failed_with(USAGE);
@@ -308,12 +308,12 @@ fn using_the_grpc_port_suggests_the_http_port() {
 fn wait_continues_through_a_server_outage() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
-    server.ask(&["instance", "start", "greeting", "--id", "greeting-1"]);
+    server.run_json(&["instance", "start", "greeting", "--id", "greeting-1"]);
     let mut wait = server.outlast(&["instance", "wait", "greeting-1"]);
     server.signal("KILL");
     wait.wait_for("that it waits on", |line| line.contains("still waiting").then_some(()));
     server.kill_and_restart();
-    server.ask(&["instance", "terminate", "greeting-1", "--yes"]);
+    server.run_json(&["instance", "terminate", "greeting-1", "--yes"]);
     contains(&wait.succeeded(), &["terminated"]);
     let gone = server.http();
     server.kill();
@@ -325,22 +325,30 @@ fn wait_continues_through_a_server_outage() {
 fn instances_are_driven_from_the_command_line() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    server.ask(&["instance", "start", "greeting", "--id", "greeting-1", "--input", "{\"name\":\"you\"}"]);
+    server.run_json(&[
+        "instance",
+        "start",
+        "greeting",
+        "--id",
+        "greeting-1",
+        "--input",
+        "{\"name\":\"you\"}",
+    ]);
     server.outlast(&["instance", "start", "greeting", "--id", "greeting-1"]).failed_with(FAILURE);
-    server.ask(&["instance", "raise", "greeting-1", "wave", "--data", "1"]);
-    server.ask(&["instance", "suspend", "greeting-1"]);
-    let shown = server.ask(&["instance", "show", "greeting-1"]);
+    server.run_json(&["instance", "raise", "greeting-1", "wave", "--data", "1"]);
+    server.run_json(&["instance", "suspend", "greeting-1"]);
+    let shown = server.run_json(&["instance", "show", "greeting-1"]);
     contains(&shown.to_string(), &["greeting-1", "you"]);
-    server.ask(&["instance", "resume", "greeting-1"]);
-    server.ask(&["instance", "terminate", "greeting-1", "--yes"]);
-    let ended = server.ask(&["instance", "wait", "greeting-1", "--timeout", "60s"]);
+    server.run_json(&["instance", "resume", "greeting-1"]);
+    server.run_json(&["instance", "terminate", "greeting-1", "--yes"]);
+    let ended = server.run_json(&["instance", "wait", "greeting-1", "--timeout", "60s"]);
     contains(&ended.to_string().to_lowercase(), &["terminated"]);
-    contains(&server.ask(&["instance", "list"]).to_string(), &["greeting-1"]);
+    contains(&server.run_json(&["instance", "list"]).to_string(), &["greeting-1"]);
     contains(
-        &server.ask(&["instance", "history", "greeting-1"]).to_string(),
+        &server.run_json(&["instance", "history", "greeting-1"]).to_string(),
         &["ExecutionSuspended", "ExecutionResumed", "ExecutionCompleted"],
     );
-    server.ask(&["instance", "purge", "greeting-1", "--yes"]);
+    server.run_json(&["instance", "purge", "greeting-1", "--yes"]);
     server.outlast(&["instance", "show", "greeting-1"]).failed_with(NOT_FOUND);
 }
 
@@ -374,7 +382,15 @@ fn each_setting_is_shown_with_its_source() {
 fn work_without_a_worker_is_reported_everywhere() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    server.ask(&["instance", "start", "nobody-runs-this", "--id", "lonely", "--orchestration-version", "7"]);
+    server.run_json(&[
+        "instance",
+        "start",
+        "nobody-runs-this",
+        "--id",
+        "lonely",
+        "--orchestration-version",
+        "7",
+    ]);
     let output = server.outlast(&["instance", "show", "lonely"]).succeeded();
     contains(&output, &["nobody-runs-this", "\"7\"", "none is connected"]);
     let output = server.outlast(&["status"]).succeeded();
@@ -386,13 +402,13 @@ fn restart_and_rewind_reject_instances_in_the_wrong_state() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
     server.outlast(&["instance", "rewind", "nobody"]).failed_with(NOT_FOUND);
-    server.ask(&["instance", "start", "nobody-runs-this", "--id", "a"]);
+    server.run_json(&["instance", "start", "nobody-runs-this", "--id", "a"]);
     let text = server.outlast(&["instance", "restart", "a", "--yes"]).failed_with(FAILURE);
     contains(&text, &["OL-2013", "nothing was changed"]);
-    server.ask(&["instance", "terminate", "a", "--yes"]);
+    server.run_json(&["instance", "terminate", "a", "--yes"]);
     let text = server.outlast(&["instance", "rewind", "a"]).failed_with(FAILURE);
     contains(&text, &["OL-2041"]);
-    server.ask(&["instance", "restart", "a", "--yes"]);
+    server.run_json(&["instance", "restart", "a", "--yes"]);
     let output = server.outlast(&["instance", "show", "a"]).succeeded();
     contains(&output, &["pending"]);
 }
@@ -431,12 +447,12 @@ fn more_connections_than_file_descriptors_block_neither_the_wal_nor_the_cli() {
         &too_many.so_far(),
         &["OL-2063", "would hold 129 replicas, but its file descriptor limit allows 128"],
     );
-    server.ask(&["hub", "create", "default"]);
+    server.run_json(&["hub", "create", "default"]);
     let _crowd: Vec<_> = (0..256).map(|_| TcpStream::connect(server.grpc()).expect("it listens")).collect();
     until_it_is(|| server.log(), |log| log.contains("of 256 file descriptors"));
     // Enough for the log to need new files.
     let input = format!("{:?}", "x".repeat(60_000));
     for _ in 0..40 {
-        server.ask(&["instance", "start", "nobody-runs-this", "--input", &input]);
+        server.run_json(&["instance", "start", "nobody-runs-this", "--input", &input]);
     }
 }

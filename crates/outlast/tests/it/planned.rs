@@ -39,7 +39,7 @@ fn no_activity_runs_twice_through_deployments_leader_moves_and_a_rollback() {
 
     step("deploy bad");
     step("approve");
-    cluster.ask_until(0, &["instance", "list", "--status", "held"], |held| {
+    cluster.poll_json(0, &["instance", "list", "--status", "held"], |held| {
         held["instances"].as_array().is_some_and(|all| all.len() == 16)
     });
     step("deploy good");

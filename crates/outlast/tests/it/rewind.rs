@@ -41,9 +41,9 @@ fn a_reset_replaces_the_history_that_a_worker_has_cached() {
     let _worker = worker.expect("the address is valid");
     // Long histories are always cached.
     let input = json!("x".repeat(30_000)).to_string();
-    server.ask(&["instance", "start", "lottery", "--id", "a", "--input", &input]);
-    server.ask_until(&["instance", "show", "a"], |it| it["custom_status"] == json!([1, 2]));
-    server.ask(&["instance", "rewind", "a", "--to", "6", "--yes"]);
-    server.ask(&["instance", "raise", "a", "close", "--data", "0"]);
-    assert_eq!(server.ask(&["instance", "wait", "a"])["output"], json!([1, 3]));
+    server.run_json(&["instance", "start", "lottery", "--id", "a", "--input", &input]);
+    server.poll_json(&["instance", "show", "a"], |it| it["custom_status"] == json!([1, 2]));
+    server.run_json(&["instance", "rewind", "a", "--to", "6", "--yes"]);
+    server.run_json(&["instance", "raise", "a", "close", "--data", "0"]);
+    assert_eq!(server.run_json(&["instance", "wait", "a"])["output"], json!([1, 3]));
 }

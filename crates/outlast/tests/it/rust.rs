@@ -241,7 +241,7 @@ fn exported_history_checks_code_compatibility() {
         assert_eq!(booked.wait(DEADLINE).await?, Ended::Completed(10));
         Ok(())
     });
-    let printed = |id: &str| server.ask(&["instance", "history", id]).to_string();
+    let printed = |id: &str| server.run_json(&["instance", "history", id]).to_string();
     replay(order, &printed("kept")).expect("the code is the same");
     replay(customer, &printed("bob")).expect("the code is the same");
     replay(books, &printed("booked")).expect("entities, locks and tags are in it");
@@ -394,9 +394,9 @@ fn steps_continue_after_server_kills() {
 fn steps_of_a_speculative_hub_continue_after_server_kills() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
-    server.ask(&["hub", "create", "fast", "--mode", "speculative"]);
+    server.run_json(&["hub", "create", "fast", "--mode", "speculative"]);
     steps_survive_kills(&mut server, "fast");
-    assert_eq!(server.ask(&["hub", "show", "fast"])["mode"], "speculative");
+    assert_eq!(server.run_json(&["hub", "show", "fast"])["mode"], "speculative");
 }
 
 #[test]
@@ -500,18 +500,27 @@ fn entity_is_driven_from_the_command_line() {
         }
         Ok(())
     });
-    let shown = server.ask(&["entity", "show", "@Counter@a"]);
+    let shown = server.run_json(&["entity", "show", "@Counter@a"]);
     assert_eq!((&shown["state"]["value"], &shown["backlog"]), (&5_050.into(), &0.into()), "{shown}");
     // No worker is left, so the signal stays queued.
-    server.ask(&["entity", "signal", "@counter@a", "add", "--data", "1"]);
-    server.ask(&["entity", "signal", "@counter@b", "add", "--data", "1", "--at", "2100-01-01T00:00:00Z"]);
-    let listed = server.ask(&["entity", "list", "--name", "Counter", "--values"]);
+    server.run_json(&["entity", "signal", "@counter@a", "add", "--data", "1"]);
+    server.run_json(&[
+        "entity",
+        "signal",
+        "@counter@b",
+        "add",
+        "--data",
+        "1",
+        "--at",
+        "2100-01-01T00:00:00Z",
+    ]);
+    let listed = server.run_json(&["entity", "list", "--name", "Counter", "--values"]);
     assert_eq!(listed["entities"].as_array().map(Vec::len), Some(1), "one is not there yet: {listed}");
     assert_eq!(listed["entities"][0]["backlog"], 1, "{listed}");
-    assert_eq!(server.ask(&["entity", "delete", "@counter@a", "--yes"])["entities"][0]["purged"], 1);
-    assert!(server.ask(&["entity", "show", "@counter@a"])["state"].is_null());
-    assert_eq!(server.ask(&["entity", "resume", "@counter@a"])["entities"][0]["changed"], false);
-    assert_eq!(server.ask(&["entity", "list", "--stuck"])["entities"], serde_json::json!([]));
+    assert_eq!(server.run_json(&["entity", "delete", "@counter@a", "--yes"])["entities"][0]["purged"], 1);
+    assert!(server.run_json(&["entity", "show", "@counter@a"])["state"].is_null());
+    assert_eq!(server.run_json(&["entity", "resume", "@counter@a"])["entities"][0]["changed"], false);
+    assert_eq!(server.run_json(&["entity", "list", "--stuck"])["entities"], serde_json::json!([]));
     server.outlast(&["entity", "show", "@counter@nobody"]).failed_with(4);
     server.outlast(&["entity", "show", "nobody"]).failed_with(2);
 }

@@ -21,7 +21,7 @@ fn runs(server: &Server, name: &str, count: usize) -> Vec<String> {
     let found = |page: &Value| page["instances"].as_array().expect("a list").clone();
     let (prefix, all_exist) = (format!("{name}:"), |page: &Value| found(page).len() >= count);
     let arguments = ["instance", "list", "--prefix", &prefix, "--limit", "1000"];
-    let page = server.ask_until(&arguments, all_exist);
+    let page = server.poll_json(&arguments, all_exist);
     found(&page).iter().map(|it| it["id"].as_str().expect("an id").to_owned()).collect()
 }
 
@@ -49,16 +49,16 @@ fn every_tick_is_run_once_across_two_kills_of_the_server() {
     let mut worker = Program::start(python("orders.py").args(["worker", &server.grpc()]).arg(&effects));
     let policies = ["--catch-up", "all", "--overlap", "allow"];
     let create = ["schedule", "create", "beat", "--orchestration", "ship", "--every", "1s"];
-    server.ask(&[&create[..], &policies[..]].concat());
+    server.run_json(&[&create[..], &policies[..]].concat());
     let before = runs(&server, "beat", 2).len();
     server.kill_and_restart();
     let between = runs(&server, "beat", before + 2).len();
     server.kill_and_restart();
     runs(&server, "beat", between + 2);
-    server.ask(&["schedule", "pause", "beat"]);
+    server.run_json(&["schedule", "pause", "beat"]);
     // Runs go to different partitions, so a later one may be listed while an earlier one is in flight.
     let ids = until(|| {
-        let page = server.ask(&["instance", "list", "--prefix", "beat:", "--limit", "1000"]);
+        let page = server.run_json(&["instance", "list", "--prefix", "beat:", "--limit", "1000"]);
         let listed = page["instances"].as_array().expect("a list");
         let ids: Vec<_> = listed.iter().map(|it| it["id"].as_str().expect("an id").to_owned()).collect();
         if !is_without_gap(&seconds_of(&ids)) {
@@ -78,27 +78,27 @@ fn a_schedule_is_driven_from_the_command_line() {
     let server = Server::start(&scratch.join("data"));
     let cron = ["--cron", "30 2 * * mon-fri", "--zone", "Europe/Berlin"];
     let create = ["schedule", "create", "nightly", "--orchestration", "report", "--input", "{\"n\":1}"];
-    let created = server.ask(&[&create[..], &cron[..]].concat());
+    let created = server.run_json(&[&create[..], &cron[..]].concat());
     assert_eq!((&created["state"], &created["zone"]), (&json!("active"), &json!("Europe/Berlin")));
     server.outlast(&[&create[..], &cron[..]].concat()).failed_with(FAILURE);
-    let list = server.ask(&["schedule", "list"]);
+    let list = server.run_json(&["schedule", "list"]);
     assert_eq!(list["schedules"][0]["name"], "nightly", "{list}");
     let page = server.outlast(&["schedule", "list", "--limit", "1"]).succeeded();
     assert!(page.contains("there may be more; continue with --cursor "), "{page}");
 
-    let paused = server.ask(&["schedule", "pause", "nightly", "--reason", "audit"]);
+    let paused = server.run_json(&["schedule", "pause", "nightly", "--reason", "audit"]);
     assert_eq!((&paused["state"], &paused["next_at"]), (&json!("paused"), &Value::Null), "{paused}");
-    let triggered = server.ask(&["schedule", "trigger", "nightly"]);
+    let triggered = server.run_json(&["schedule", "trigger", "nightly"]);
     assert_eq!(runs(&server, "nightly", 1), [triggered["id"].as_str().expect("an id")]);
-    let resumed = server.ask(&["schedule", "resume", "nightly"]);
+    let resumed = server.run_json(&["schedule", "resume", "nightly"]);
     assert_eq!((&resumed["state"], &resumed["started"]), (&json!("active"), &json!(1)), "{resumed}");
-    let changed = server.ask(&["schedule", "update", "nightly", "--every", "1h"]);
+    let changed = server.run_json(&["schedule", "update", "nightly", "--every", "1h"]);
     assert_eq!((&changed["every_seconds"], &changed["started"]), (&json!(3_600), &json!(1)), "{changed}");
     assert_eq!((&changed["input"], &changed["zone"]), (&json!({ "n": 1 }), &Value::Null), "{changed}");
-    let shown = server.ask(&["schedule", "show", "nightly"]);
+    let shown = server.run_json(&["schedule", "show", "nightly"]);
     assert_eq!(shown["next_at"], changed["next_at"], "{shown}");
 
-    assert_eq!(server.ask(&["schedule", "delete", "nightly", "--yes"])["name"], "nightly");
+    assert_eq!(server.run_json(&["schedule", "delete", "nightly", "--yes"])["name"], "nightly");
     server.outlast(&["schedule", "show", "nightly"]).failed_with(NOT_FOUND);
     assert_eq!(runs(&server, "nightly", 1).len(), 1, "its instances keep running");
 }
@@ -118,14 +118,14 @@ fn invalid_schedule_error_names_the_field() {
         let output = server.outlast(&[&create[..], &when[..]].concat()).failed_with(USAGE);
         assert!(output.contains(wrong) && output.contains("OL-2055"), "`{wrong}` is not in:\n{output}");
     }
-    assert_eq!(server.ask(&["schedule", "list"])["schedules"], json!([]));
+    assert_eq!(server.run_json(&["schedule", "list"])["schedules"], json!([]));
 }
 
 #[test]
 fn concurrent_updates_all_apply() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    server.ask(&["schedule", "create", "beat", "--orchestration", "ship", "--every", "1h"]);
+    server.run_json(&["schedule", "create", "beat", "--orchestration", "ship", "--every", "1h"]);
     for round in 101..=105 {
         let changes = [("--every", "s"), ("--grace", "s"), ("--input", "")];
         let update =
@@ -133,7 +133,7 @@ fn concurrent_updates_all_apply() {
         for running in changes.map(update) {
             running.succeeded();
         }
-        let shown = server.ask(&["schedule", "show", "beat"]);
+        let shown = server.run_json(&["schedule", "show", "beat"]);
         assert!(
             ["every_seconds", "grace_seconds", "input"].iter().all(|field| shown[field] == round),
             "{shown}"

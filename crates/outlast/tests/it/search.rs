@@ -25,12 +25,12 @@ fn words(line: &str) -> Vec<&str> {
     ["instance"].into_iter().chain(line.split_whitespace()).collect()
 }
 
-fn ask(server: &Server, line: &str) -> Value {
-    server.ask_until(&words(line), |answer| !answer.is_null())
+fn run_json(server: &Server, line: &str) -> Value {
+    server.poll_json(&words(line), |answer| !answer.is_null())
 }
 
 fn await_count(server: &Server, filter: &str, count: u32) {
-    server.ask_until(&words(&format!("count {filter}")), |it| it["count"] == count);
+    server.poll_json(&words(&format!("count {filter}")), |it| it["count"] == count);
 }
 
 /// Starts the instances that [`assert_filters`] expects, and returns their worker.
@@ -43,7 +43,7 @@ pub(crate) fn populate(server: &Server) -> (Running, Runtime) {
         r#"start invoice --id unpaid --input "declined" --tag tenant=ab"#,
         "start refund --id refund-1 --orchestration-version 2 --tag tenant=b",
     ] {
-        ask(server, line);
+        run_json(server, line);
     }
     await_count(server, "--name invoice --status running,failed", 3);
     (worker.expect("the address is valid"), runtime)
@@ -63,18 +63,18 @@ pub(crate) fn assert_filters(server: &Server, options: &str) {
         ("--name refund --updated-from 2020-01-01T00:00:00Z", "refund-1"),
         ("--updated-before 2020-01-01T00:00:00Z", ""),
     ] {
-        let list = ask(server, &format!("list {filter} {options}"));
+        let list = run_json(server, &format!("list {filter} {options}"));
         let instances = list["instances"].as_array().expect("the list has instances");
         let mut ids = Vec::from_iter(instances.iter().filter_map(|it| it["id"].as_str()));
         ids.sort_unstable();
         assert_eq!(ids.join(" "), expected, "{filter}");
-        assert_eq!(ask(server, &format!("count {filter} {options}"))["count"], ids.len(), "{filter}");
+        assert_eq!(run_json(server, &format!("count {filter} {options}"))["count"], ids.len(), "{filter}");
     }
 }
 
 fn assert_bulk_actions(server: &Server) {
     let totals = |line: &str| {
-        let result = ask(server, line);
+        let result = run_json(server, line);
         format!("{} of {}", result["changed"], result["matched"])
     };
     for line in ["purge --yes", "purge unpaid --dry-run --yes", "purge unpaid --name other --yes"] {
@@ -88,27 +88,27 @@ fn assert_bulk_actions(server: &Server) {
     assert_eq!(totals("rewind --tag tenant --yes"), "1 of 1");
     await_count(server, "--status failed", 1);
 
-    let preview = ask(server, "restart --name invoice --dry-run");
+    let preview = run_json(server, "restart --name invoice --dry-run");
     let cutoff = preview["created_before"].as_str().expect("a preview has a cutoff");
     for expected in ["1 of 1", "0 of 0"] {
         assert_eq!(totals(&format!("restart --name invoice --created-before {cutoff} --yes")), expected);
         await_count(server, "--status failed", 1);
     }
 
-    ask(server, "start mistake");
+    run_json(server, "start mistake");
     assert_eq!(totals("purge --name mistake --yes"), "0 of 0");
     assert_eq!(totals("terminate --name mistake --yes"), "1 of 1");
     await_count(server, "--status terminated", 1);
     assert_eq!(totals("purge --name mistake --yes"), "1 of 1");
-    assert!(server.ask(&["audit", "list"]).to_string().contains("name=mistake"));
+    assert!(server.run_json(&["audit", "list"]).to_string().contains("name=mistake"));
 }
 
 fn assert_purge_needs_approval(server: &Server) {
     let scratch = Scratch::new();
     let file = scratch.join("cluster.toml").display().to_string();
     std::fs::write(&file, "second_person = true").expect("the directory is writable");
-    let plan = server.ask(&["cluster", "apply", &file]);
-    server.ask(&["cluster", "apply", &file, "--plan", plan["plan"].as_str().expect("a plan has an id")]);
+    let plan = server.run_json(&["cluster", "apply", &file]);
+    server.run_json(&["cluster", "apply", &file, "--plan", plan["plan"].as_str().expect("a plan has an id")]);
     let refusal = server.outlast(&words("purge --name invoice --yes")).failed_with(NOT_CONFIRMED);
     assert!(refusal.contains("OL-2083"), "{refusal}");
 }
@@ -139,5 +139,5 @@ fn filters_select_instances_on_a_cluster_and_on_its_lone_survivor() {
     cluster.kill(1);
     let survivor = cluster.nodes[2].server();
     assert_filters(survivor, "--local");
-    assert!(ask(survivor, "count --local")["as_of"].is_object());
+    assert!(run_json(survivor, "count --local")["as_of"].is_object());
 }

@@ -147,7 +147,7 @@ impl Server {
     }
 
     /// Runs a CLI command that must succeed, and returns its JSON.
-    pub(crate) fn ask(&self, arguments: &[&str]) -> Value {
+    pub(crate) fn run_json(&self, arguments: &[&str]) -> Value {
         json(arguments, &self.asks(arguments).succeeded())
     }
 
@@ -157,7 +157,7 @@ impl Server {
     }
 
     /// Repeats a command until its output matches, tolerating a node that is not ready yet.
-    pub(crate) fn ask_until(&self, arguments: &[&str], is: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn poll_json(&self, arguments: &[&str], is: impl Fn(&Value) -> bool) -> Value {
         until(|| {
             let output = self.asks(arguments).succeeded_unless(UNAVAILABLE);
             let answer = output.map(|output| json(arguments, &output)).unwrap_or_default();

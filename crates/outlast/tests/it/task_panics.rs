@@ -68,7 +68,7 @@ fn health(server: &Server) -> String {
 
 fn wait_for(server: &Server, command: &str, pointer: &str, expected: impl Into<Value>) {
     let expected = expected.into();
-    server.ask_until(&words(command), |it| it.pointer(pointer) == Some(&expected));
+    server.poll_json(&words(command), |it| it.pointer(pointer) == Some(&expected));
 }
 
 #[test]

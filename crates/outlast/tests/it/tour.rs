@@ -82,7 +82,7 @@ fn answer(server: &Server, dir: &Path, command: &str) -> String {
 /// Waits until no greeting waits for the worker.
 fn rest(server: &Server) {
     let is_under_way = |it: &Value| it["name"] == "greet" && is_with_worker(&it["waiting_for"]);
-    server.ask_until(&["instance", "list"], |listed| {
+    server.poll_json(&["instance", "list"], |listed| {
         !listed["instances"].as_array().expect("a list").iter().any(is_under_way)
     });
 }

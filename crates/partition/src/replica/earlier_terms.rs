@@ -13,7 +13,7 @@ use crate::mutants;
 impl Partition {
     /// The log index for a batch's token, or 0 while older nodes could not read such a token.
     pub(crate) fn batch_position(&self) -> u64 {
-        if self.tuning.agreed.edition() < RETENTION_SINCE {
+        if self.tuning.agreed.cluster_version() < RETENTION_SINCE {
             0
         } else if self.applied == self.committed {
             // The last entry may be an empty one, which the timeline omits.

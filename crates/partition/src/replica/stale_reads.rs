@@ -130,7 +130,7 @@ impl StaleReads {
     }
 
     /// Queries the partition's local replica, for as long as one exists.
-    pub async fn ask(
+    pub async fn submit(
         &self,
         (partition, here): (PartitionId, impl Fn() -> Option<Address>),
         admission: &Admission,

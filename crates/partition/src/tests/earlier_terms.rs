@@ -37,7 +37,7 @@ fn run_batch(solo: &mut Solo) -> CompleteEntityBatch {
 fn a_later_leader_accepts_a_batch_only_if_it_was_built_from_committed_entries() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = Solo::start(&disk);
-    solo.ask(signal("committed"));
+    solo.submit(signal("committed"));
     let sound = run_batch(&mut solo);
     solo.partition.step(
         Event::asked(Request::Partition(signal("lost")), None),
@@ -51,7 +51,7 @@ fn a_later_leader_accepts_a_batch_only_if_it_was_built_from_committed_entries() 
     drop(solo);
 
     let mut solo = Solo::start(&disk);
-    solo.ask(signal("in its place"));
+    solo.submit(signal("in its place"));
     // After a checkpoint, the next start replays nothing of the batch's term.
     solo.now = solo.now.plus(Duration::from_secs(2));
     solo.feed(Event::Woke);
@@ -59,10 +59,10 @@ fn a_later_leader_accepts_a_batch_only_if_it_was_built_from_committed_entries() 
     let mut solo = Solo::start(&disk);
     let fenced = CompleteEntityBatch { epoch: TokenEpoch { lease: 0, ..sound.epoch }, ..sound.clone() };
     for stale in [speculative, of_older_version, fenced] {
-        assert_eq!(solo.ask(Command::CompleteEntityBatch(stale)), Reply::Refused(Refusal::StaleWorkItem));
+        assert_eq!(solo.submit(Command::CompleteEntityBatch(stale)), Reply::Refused(Refusal::StaleWorkItem));
     }
     for reply in [Reply::Done, Reply::Unchanged] {
-        assert_eq!(solo.ask(Command::CompleteEntityBatch(sound.clone())), reply);
+        assert_eq!(solo.submit(Command::CompleteEntityBatch(sound.clone())), reply);
     }
 }
 

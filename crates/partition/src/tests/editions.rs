@@ -66,7 +66,7 @@ fn a_purge_rechecks_its_filter_once_every_node_supports_filters() {
         let end = CompleteOrchestration { orchestration_status, ..Default::default() };
         solo.complete_turn(vec![action(1, ActionKind::CompleteOrchestration(end))]);
         let purge = Purge { instance: "order-1".to_owned(), only: Some(only), ..Purge::default() };
-        solo.ask(Command::Purge(purge))
+        solo.submit(Command::Purge(purge))
     };
     let of = |status: StatusName| PurgeFilter { statuses: vec![status.wire()], ..PurgeFilter::default() };
     let older = PurgeFilter { created_to: Some(Timestamp::ZERO.into()), ..of(StatusName::Completed) };
@@ -98,7 +98,7 @@ fn rows_with_a_trace(agreed: Agreed) -> [usize; 2] {
     let (entity, event) =
         ("@counter@a".to_owned(), Box::new(HistoryEvent { event_id: -1, timestamp: None, kind }));
     let signal = SignalEntity { entity: entity.clone(), request: None, event: event.clone() };
-    assert_eq!(solo.ask(Command::SignalEntity(signal)), Reply::Done);
+    assert_eq!(solo.submit(Command::SignalEntity(signal)), Reply::Done);
     let of_client = traced(&mut solo);
 
     let work = Work::Batch { entity: EntityId::parse(&entity).expect("an id") };
@@ -116,7 +116,7 @@ fn rows_with_a_trace(agreed: Agreed) -> [usize; 2] {
         actions: vec![OperationAction { kind: Some(signal) }],
         ..CompleteEntityBatch::default()
     };
-    assert_eq!(solo.ask(Command::CompleteEntityBatch(answer)), Reply::Done);
+    assert_eq!(solo.submit(Command::CompleteEntityBatch(answer)), Reply::Done);
     [of_client, traced(&mut solo)]
 }
 

@@ -23,15 +23,21 @@ fn replies_to(event: impl Fn(&mut Solo) -> Event) -> Vec<(Ticket, Settled)> {
 #[test]
 fn a_command_on_unreadable_rows_fails_with_a_halt_error() {
     let answers = |solo: &mut Solo| Request::Partition(solo.answer_to_turn(vec![done()]));
-    let told = replies_to(|solo| Event::asked(answers(solo), Some(Ticket(8))));
-    assert!(matches!(told[..], [(Ticket(8), Settled::Reply(Err(Unavailable::Halted(_))))]), "{told:?}");
+    let reported = replies_to(|solo| Event::asked(answers(solo), Some(Ticket(8))));
+    assert!(
+        matches!(reported[..], [(Ticket(8), Settled::Reply(Err(Unavailable::Halted(_))))]),
+        "{reported:?}"
+    );
 }
 
 #[test]
 fn a_query_on_unreadable_rows_fails_with_a_halt_error() {
     let query = || Query::History { instance: order(), after: 0, limit: 100 };
-    let told = replies_to(|_| Event::Query { query: query(), ticket: Ticket(8) });
-    assert!(matches!(told[..], [(Ticket(8), Settled::Answer(Err(Unavailable::Halted(_))))]), "{told:?}");
+    let reported = replies_to(|_| Event::Query { query: query(), ticket: Ticket(8) });
+    assert!(
+        matches!(reported[..], [(Ticket(8), Settled::Answer(Err(Unavailable::Halted(_))))]),
+        "{reported:?}"
+    );
 }
 
 #[test]

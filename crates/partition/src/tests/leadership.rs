@@ -31,7 +31,7 @@ fn lease_events_start_before_the_first_move_can_complete() {
     let begin_after = |before: Option<Command>| {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
         if let Some(command) = before {
-            assert_eq!(solo.ask(command), Reply::Done);
+            assert_eq!(solo.submit(command), Reply::Done);
         }
         solo.partition.tuning.feed = Some(wanted.clone());
         // Suspend and resume leadership.
@@ -58,7 +58,7 @@ fn a_new_subscription_starts_before_the_first_request_and_removes_no_other() {
     let cases = [(feed(20, &["old"]), feed(20, &["new", "old"])), (feed(0, &[]), feed(10, &["new"]))];
     for (before, after) in cases {
         let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
-        solo.ask(Command::ConfigureFeed(before));
+        solo.submit(Command::ConfigureFeed(before));
         solo.partition.tuning.feed = Some(feed(10, &["new"]));
         // Suspend and resume leadership.
         solo.feed(Event::TimeSet);

@@ -146,7 +146,7 @@ impl Solo {
         view::instance(&rows, &order(), false).expect("all rows").expect("it is there").inbox
     }
 
-    fn ask(&mut self, command: Command) -> Reply {
+    fn submit(&mut self, command: Command) -> Reply {
         self.settled.clear();
         self.feed(Event::asked(Request::Partition(command), Some(Ticket(1))));
         match self.settled.pop() {
@@ -160,7 +160,7 @@ impl Solo {
     }
 
     fn start_named(&mut self, instance: &str) {
-        let started = self.ask(Command::StartOrchestration(StartOrchestration {
+        let started = self.submit(Command::StartOrchestration(StartOrchestration {
             instance: instance.to_owned(),
             execution: "e".repeat(32),
             name: "order".to_owned(),
@@ -171,7 +171,7 @@ impl Solo {
 
     fn complete_turn(&mut self, actions: Vec<Action>) -> Reply {
         let answer = self.answer_to_turn(actions);
-        self.ask(answer)
+        self.submit(answer)
     }
 
     fn answer_to_turn(&mut self, actions: Vec<Action>) -> Command {
@@ -206,7 +206,7 @@ impl Solo {
 
     fn complete_activity(&mut self, key: ActivityKey) {
         let answer = self.answer_to_activity(key);
-        assert_eq!(self.ask(answer), Reply::Done);
+        assert_eq!(self.submit(answer), Reply::Done);
     }
 
     fn answer_to_activity(&mut self, key: ActivityKey) -> Command {
@@ -489,7 +489,7 @@ fn a_terminated_instance_leaves_nothing_in_the_matcher() {
     solo.complete_turn(vec![charge()]);
     let activity = solo.offered_activity();
     let terminate = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
-    assert_eq!(solo.ask(Command::Terminate(terminate)), Reply::Done);
+    assert_eq!(solo.submit(Command::Terminate(terminate)), Reply::Done);
     solo.performed.clear();
     solo.now = solo.now.plus(solo.partition.tuning.termination_wait + Duration::from_secs(1));
     solo.feed(Event::Woke);

@@ -23,14 +23,14 @@ fn a_lease_move_invalidates_turns_but_not_activities() {
     let key = solo.offered_activity();
     let activity = solo.answer_to_activity(key.clone());
     let raised = Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() });
-    assert_eq!(solo.ask(raised), Reply::Done);
+    assert_eq!(solo.submit(raised), Reply::Done);
     let turn = solo.answer_to_turn(vec![]);
 
-    assert_eq!(solo.ask(raise(2, "east")), Reply::Done);
+    assert_eq!(solo.submit(raise(2, "east")), Reply::Done);
     assert_eq!(solo.lease(), (2, "east".to_owned()));
     assert_eq!(solo.performed.last(), Some(&Perform::OwnedBy(owner(2, "east"))));
-    assert_eq!(solo.ask(turn), Reply::Refused(Refusal::StaleWorkItem));
-    assert_eq!(solo.ask(activity), Reply::Done, "it has run, regardless of the current owner");
+    assert_eq!(solo.submit(turn), Reply::Refused(Refusal::StaleWorkItem));
+    assert_eq!(solo.submit(activity), Reply::Done, "it has run, regardless of the current owner");
     assert_eq!(solo.complete_turn(vec![done()]), Reply::Done);
     assert_eq!(solo.status(), Some(StatusName::Completed));
 }
@@ -39,8 +39,8 @@ fn a_lease_move_invalidates_turns_but_not_activities() {
 fn an_older_lease_is_refused_and_the_logged_owner_survives_a_restart() {
     let disk = Arc::new(SimDisk::new(7));
     let mut solo = Solo::start(&disk);
-    assert_eq!(solo.ask(raise(5, "east")), Reply::Done);
-    assert_eq!(solo.ask(raise(4, "west")), Reply::Refused(Refusal::EpochOver));
+    assert_eq!(solo.submit(raise(5, "east")), Reply::Done);
+    assert_eq!(solo.submit(raise(4, "west")), Reply::Refused(Refusal::EpochOver));
     solo.feed(Event::OwnedBy(owner(3, "west")));
     assert_eq!(solo.lease(), (5, "east".to_owned()));
     assert_eq!(solo.partition.leads().map(|epoch| epoch.lease), Some(LeaseEpoch(5)));

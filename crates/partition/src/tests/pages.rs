@@ -63,7 +63,7 @@ fn a_lost_message_is_resent_despite_a_stream_of_later_ones() {
     for id in 1..=4 {
         assert_eq!(solo.complete_turn(vec![ping(id, 1)]), Reply::Done);
         solo.now = solo.now.plus(Tuning::default().resend_after / 3);
-        solo.ask(Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() }));
+        solo.submit(Command::RaiseEvent(RaiseEvent { instance: "order-1".to_owned(), ..Default::default() }));
     }
     let is_first = |it: &&Perform| matches!(it, Perform::Deliver { messages, .. } if messages.first == 1);
     assert_eq!(solo.performed.iter().filter(is_first).count(), 2);
@@ -101,11 +101,11 @@ fn a_page_rewinds_only_a_few_children() {
     solo.start_order();
     let child = |id| action(id, ActionKind::CreateSubOrchestration(Default::default()));
     solo.complete_turn((1..=10).map(child).collect());
-    solo.ask(Command::RaiseEvent(RaiseEvent { instance: "order-1".into(), ..Default::default() }));
+    solo.submit(Command::RaiseEvent(RaiseEvent { instance: "order-1".into(), ..Default::default() }));
     let fails =
         CompleteOrchestration { orchestration_status: StatusName::Failed.wire(), ..Default::default() };
     solo.complete_turn(vec![action(11, ActionKind::CompleteOrchestration(fails))]);
-    solo.ask(Command::Rewind(Rewind { instance: "order-1".into(), ..Default::default() }));
+    solo.submit(Command::Rewind(Rewind { instance: "order-1".into(), ..Default::default() }));
     assert_eq!(pages(&solo), [10, 8]);
 }
 
@@ -116,10 +116,10 @@ fn a_termination_is_reported_as_forced_only_if_the_leader_ended_the_instance() {
         solo.start_order();
         solo.complete_turn(vec![charge()]);
         let terminate = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
-        assert_eq!(solo.ask(Command::Terminate(terminate)), Reply::Done);
+        assert_eq!(solo.submit(Command::Terminate(terminate)), Reply::Done);
         if is_ended_in_time {
             let force = ForceTerminate { instance: "order-1".to_owned(), execution: "e".repeat(32) };
-            assert_eq!(solo.ask(Command::ForceTerminate(force)), Reply::Done);
+            assert_eq!(solo.submit(Command::ForceTerminate(force)), Reply::Done);
         }
         solo.now = solo.now.plus(solo.partition.tuning.termination_wait + Duration::from_secs(1));
         let before = solo.partition.applied().index;

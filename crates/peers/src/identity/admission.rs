@@ -51,7 +51,7 @@ pub(super) struct Request {
     pub site: String,
     /// The latest protocol version that it supports; 0 means 1.
     #[prost(uint32, tag = "9")]
-    pub edition: u32,
+    pub cluster_version: u32,
     #[prost(bool, tag = "10")]
     pub witness: bool,
     /// For a renewal, the node's current DER certificate. All other fields except the key are then empty.
@@ -116,8 +116,8 @@ impl JoinCredential {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options of a join")]
 pub struct AdmissionRequest {
-    /// The latest edition that the node supports.
-    pub edition: u32,
+    /// The latest cluster version that the node supports.
+    pub cluster_version: u32,
     /// Its requested name.
     pub name: String,
     /// Its advertised address.
@@ -272,7 +272,7 @@ impl Joins {
             fault_domain,
             upgrade_domain,
             site,
-            edition,
+            cluster_version,
             witness,
             certificate: _,
             rejoin,
@@ -296,7 +296,7 @@ impl Joins {
             .finalize()
             .as_bytes();
         let join_request = AdmissionRequest {
-            edition,
+            cluster_version,
             name,
             address,
             fault_domain,

@@ -86,7 +86,7 @@ pub async fn join(
     check_reached(token, &wanted.address)?;
     let request = request(&token.secret, &wanted, &key);
     let expected_peer = (token.fingerprint, Some(token.maker));
-    let pending = timeout(ANSWERED_WITHIN, ask(&token.address, expected_peer, &request, way, clock));
+    let pending = timeout(ANSWERED_WITHIN, submit(&token.address, expected_peer, &request, way, clock));
     let answer = pending.await.unwrap_or(Err(HandshakeError::Late));
     let answer = answer.map_err(|error| refusal(&token.address, error))?;
     if !answer.code.is_empty() {
@@ -132,7 +132,7 @@ fn check_reached(token: &JoinToken, address: &str) -> Result<(), Refusal> {
 }
 
 /// Sends the request to an address. The peer must be certified by this CA, and be the node `only` if given.
-pub(super) async fn ask(
+pub(super) async fn submit(
     address: &str,
     (authority, only): (Fingerprint, Option<(ClusterId, NodeId)>),
     request: &Request,
@@ -163,7 +163,7 @@ pub(super) async fn ask(
 pub(super) fn request(secret: &[u8], wanted: &JoinProperties, key: &NewKey) -> Request {
     Request {
         protocol: PROTOCOL_OLDEST,
-        edition: PROTOCOL,
+        cluster_version: PROTOCOL,
         secret: secret.to_vec(),
         public_key: key.public.clone(),
         name: wanted.name.clone(),

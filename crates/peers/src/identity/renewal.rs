@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::admission::Request;
 use super::files::{Files, NodeRecord};
-use super::joining::{ANSWERED_WITHIN, ask, refusal};
+use super::joining::{ANSWERED_WITHIN, refusal, submit};
 use super::validity::{begins_after, end_of, is_signed};
 use super::{Identity, certificate, is_for};
 use crate::Refusal;
@@ -87,7 +87,7 @@ impl Renewing {
         }
         let mut last = Refusal::new(&codes::PEER_UNREACHABLE, "no other node is known");
         for (_, address) in nodes.into_iter().filter(|(node, _)| *node != self.kept.node) {
-            match self.ask(&address).await {
+            match self.submit(&address).await {
                 Ok(()) => return Ok(()),
                 Err(why) => last = why,
             }
@@ -121,17 +121,17 @@ impl Renewing {
         Ok(true)
     }
 
-    async fn ask(&self, address: &str) -> Result<(), Refusal> {
+    async fn submit(&self, address: &str) -> Result<(), Refusal> {
         let key = self.files.own_key()?;
         let request = Request {
             protocol: PROTOCOL_OLDEST,
-            edition: PROTOCOL,
+            cluster_version: PROTOCOL,
             public_key: key.public.clone(),
             certificate: self.identity.shown.now().to_vec(),
             ..Request::default()
         };
         let any_node = (self.identity.fingerprint(), None);
-        let pending = ask(address, any_node, &request, &self.way, Arc::clone(&self.clock));
+        let pending = submit(address, any_node, &request, &self.way, Arc::clone(&self.clock));
         let late = |_| Refusal::new(&codes::PEER_UNREACHABLE, format!("request to {address} timed out"));
         let answer = timeout(ANSWERED_WITHIN, pending).await.map_err(late)?;
         let answer = answer.map_err(|error| refusal(address, error))?;

@@ -181,6 +181,7 @@ async fn a_renewal_response_reveals_no_node_addresses() {
         ..Default::default()
     };
     let (any_node, way) = ((running.identity.fingerprint(), None), Connector::default());
-    let answer = super::joining::ask(&first.address, any_node, &request, &way, clock.clone()).await.unwrap();
+    let answer =
+        super::joining::submit(&first.address, any_node, &request, &way, clock.clone()).await.unwrap();
     assert!(answer.code.is_empty() && answer.nodes.is_empty());
 }

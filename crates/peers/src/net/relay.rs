@@ -40,7 +40,7 @@ pub(super) async fn find(
     }
     for other in others.into_iter().take(ASKED_MAX) {
         let Some(address) = addresses.get(&other) else { continue };
-        let request = timeout(shared.settings.silence_max, ask(shared, address, node));
+        let request = timeout(shared.settings.silence_max, submit(shared, address, node));
         if let Ok(Ok(stream)) = request.await {
             return Some((other, stream));
         }
@@ -48,7 +48,7 @@ pub(super) async fn find(
     None
 }
 
-async fn ask(
+async fn submit(
     shared: &Shared,
     address: &str,
     node: NodeId,

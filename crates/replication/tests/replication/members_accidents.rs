@@ -34,7 +34,7 @@ fn next_change(leader: u64, members: &Membership) -> Option<Vec<MemberChange>> {
     Some(vec![MemberChange::Voter(new), MemberChange::Remove(*removed)])
 }
 
-fn ask(cluster: &mut Cluster) -> Result<bool, Violation> {
+fn submit(cluster: &mut Cluster) -> Result<bool, Violation> {
     let Some(leader) = cluster.leader() else { return Ok(false) };
     let members = cluster.group(leader).map(|group| group.members().clone()).unwrap_or_default();
     let Some(changes) = next_change(leader, &members) else { return Ok(!members.is_joint()) };
@@ -55,7 +55,7 @@ fn run(faults: &[At]) -> Result<(), Violation> {
     for tick in 0..TICKS {
         cluster.heal_links();
         cluster.start_only(&[1, 2, 3, 4, 5])?;
-        ask(&mut cluster)?;
+        submit(&mut cluster)?;
         cluster.tick_with(|cluster, id| {
             let mut now = faults.iter().filter(|(at, to, _)| (*at, *to) == (tick, id));
             now.try_for_each(|(_, _, fault)| match fault {
@@ -69,7 +69,7 @@ fn run(faults: &[At]) -> Result<(), Violation> {
     }
     for _ in 0..20 {
         cluster.converge()?;
-        if ask(&mut cluster)? {
+        if submit(&mut cluster)? {
             return Ok(());
         }
     }

@@ -381,7 +381,8 @@ mod tests {
         assert!(problems(half)[0].starts_with("OL-1014: --tls: tls.certificate: "));
         let proved = with(with(open(), "tls.certificate"), "tls.key").load().expect("it is protected").config;
         assert!(
-            proved.asks_for_proof(&proved.grpc.listen[0]) && !proved.asks_for_proof(&proved.http.listen[0])
+            proved.requires_credentials(&proved.grpc.listen[0])
+                && !proved.requires_credentials(&proved.http.listen[0])
         );
     }
 

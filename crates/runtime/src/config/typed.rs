@@ -346,7 +346,7 @@ impl Config {
     }
 
     /// Whether a listen address outside [`Guarded`] requires TLS and authentication.
-    pub fn asks_for_proof(&self, address: &SocketAddr) -> bool {
+    pub fn requires_credentials(&self, address: &SocketAddr) -> bool {
         self.tls.is_some() && !self.is_trusted(address)
     }
 

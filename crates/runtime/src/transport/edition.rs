@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-pub use engine::catalog::EDITION;
-use engine::catalog::EDITION_OLDEST;
+pub use engine::catalog::CLUSTER_VERSION;
+use engine::catalog::CLUSTER_VERSION_OLDEST;
 use platform::{Clock, Disk};
 
 use crate::observe::codes;
 
-/// The first edition that is persisted. Binaries of the previous edition reject a directory that records one.
+/// The first cluster version that is persisted. Binaries of the previous cluster version reject a directory that records one.
 const NOTED_SINCE: u32 = 4;
 /// Retry delay after a failed write. Otherwise every frame would retry and block its session.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -23,11 +23,11 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// A shared handle to the known cluster version.
 #[derive(Debug, Clone)]
 pub struct Agreed {
-    edition: Arc<AtomicU32>,
+    cluster_version: Arc<AtomicU32>,
     directory: Arc<Mutex<Option<Directory>>>,
 }
 
-/// The WAL directory, where the edition is persisted.
+/// The WAL directory, where the cluster version is persisted.
 #[derive(Debug)]
 struct Directory {
     disk: Arc<dyn Disk>,
@@ -39,61 +39,62 @@ struct Directory {
 impl Default for Agreed {
     /// Assumes that no node is older.
     fn default() -> Self {
-        Self::at(EDITION)
+        Self::at(CLUSTER_VERSION)
     }
 }
 
 impl Agreed {
     /// The initial value, which assumes older nodes until the catalog has been read.
     pub fn not_yet() -> Self {
-        Self::at(EDITION_OLDEST)
+        Self::at(CLUSTER_VERSION_OLDEST)
     }
 
     fn at(cluster_version: u32) -> Self {
-        Self { edition: Arc::new(AtomicU32::new(cluster_version)), directory: Arc::default() }
+        Self { cluster_version: Arc::new(AtomicU32::new(cluster_version)), directory: Arc::default() }
     }
 
-    /// The edition that all nodes support.
-    pub fn edition(&self) -> u32 {
-        self.edition.load(Ordering::Relaxed)
+    /// The cluster version that all nodes support.
+    pub fn cluster_version(&self) -> u32 {
+        self.cluster_version.load(Ordering::Relaxed)
     }
 
-    /// The oldest edition accepted from a peer: the one before this binary's, until the cluster version is higher.
+    /// The oldest cluster version accepted from a peer: the one before this binary's, until the cluster version is higher.
     pub fn oldest(&self) -> u32 {
-        self.edition().max(EDITION - 1)
+        self.cluster_version().max(CLUSTER_VERSION - 1)
     }
 
-    /// Registers the open WAL's directory, which records edition `noted`. Later editions are persisted there.
+    /// Registers the open WAL's directory, which records cluster version `noted`. Later editions are persisted there.
     pub fn persist_in(&self, disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, path: PathBuf, noted: u32) {
-        self.edition.fetch_max(noted, Ordering::Relaxed);
+        self.cluster_version.fetch_max(noted, Ordering::Relaxed);
         *self.directory.lock().unwrap_or_else(PoisonError::into_inner) =
             Some(Directory { disk, clock, path, failed_at: None });
     }
 
-    /// Raises the edition, as reported by the catalog or a peer. It takes effect only once it is persisted.
+    /// Raises the cluster version, as reported by the catalog or a peer. It takes effect only once it is persisted.
     pub fn raise_to(&self, cluster_version: u32) {
-        let cluster_version = cluster_version.min(EDITION);
-        if cluster_version <= self.edition() {
+        let cluster_version = cluster_version.min(CLUSTER_VERSION);
+        if cluster_version <= self.cluster_version() {
             return;
         }
         let mut directory = self.directory.lock().unwrap_or_else(PoisonError::into_inner);
         // Another thread may have persisted it first.
-        let must_persist = cluster_version >= NOTED_SINCE && cluster_version > self.edition();
+        let must_persist = cluster_version >= NOTED_SINCE && cluster_version > self.cluster_version();
         let is_usable =
             !must_persist || directory.as_mut().is_none_or(|directory| directory.note(cluster_version));
-        self.edition.fetch_max(if is_usable { cluster_version } else { NOTED_SINCE - 1 }, Ordering::Relaxed);
+        self.cluster_version
+            .fetch_max(if is_usable { cluster_version } else { NOTED_SINCE - 1 }, Ordering::Relaxed);
     }
 }
 
 impl Directory {
-    /// Persists the edition and returns whether that succeeded. Blocks on the disk, once per upgrade.
+    /// Persists the cluster version and returns whether that succeeded. Blocks on the disk, once per upgrade.
     fn note(&mut self, cluster_version: u32) -> bool {
         if self.failed_at.is_some_and(|at| self.clock.monotonic() < at + AGAIN) {
             return false;
         }
-        let noted = storage::log::note_edition(&*self.disk, &self.path, cluster_version);
+        let noted = storage::log::persist_cluster_version(&*self.disk, &self.path, cluster_version);
         if let (Err(error), None) = (&noted, self.failed_at) {
-            let code = codes::EDITION_NOT_NOTED.id;
+            let code = codes::CLUSTER_VERSION_NOT_PERSISTED.id;
             tracing::error!(code, edition = cluster_version, %error, "failed to persist the cluster version");
         }
         self.failed_at = noted.is_err().then(|| self.clock.monotonic());
@@ -114,14 +115,14 @@ mod tests {
         disk.create_dir_all(&path).expect("room");
         agreed.persist_in(Arc::new(disk.clone()), clock.clone(), path, 0);
         let observe = || {
-            agreed.raise_to(EDITION);
-            agreed.edition()
+            agreed.raise_to(CLUSTER_VERSION);
+            agreed.cluster_version()
         };
         disk.fail_writes(1_000);
         assert_eq!(observe(), NOTED_SINCE - 1);
         disk.fail_writes(0);
         assert_eq!(observe(), NOTED_SINCE - 1);
         clock.advance(AGAIN);
-        assert_eq!(observe(), EDITION);
+        assert_eq!(observe(), CLUSTER_VERSION);
     }
 }

@@ -103,7 +103,7 @@ impl Links {
 
     /// See [`Carrier::send`].
     pub fn send(&self, to: NodeId, lane: Lane, frame: impl Into<Frame>) -> bool {
-        let frame = Frame { agreed: self.agreed.edition(), ..frame.into() };
+        let frame = Frame { agreed: self.agreed.cluster_version(), ..frame.into() };
         self.carrier.as_ref().is_some_and(|carrier| carrier.send(to, lane, frame))
     }
 }

@@ -103,7 +103,7 @@ impl Guarded {
             expires: None,
         });
         self.server.node.catalog().propose(command).await.expect("the catalog answers");
-        self.server.api.access().ask(&self.server.node).await.expect("the catalog answers");
+        self.server.api.access().submit(&self.server.node).await.expect("the catalog answers");
     }
 
     /// `shown` is the client's certificate and key, if any.
@@ -217,7 +217,7 @@ async fn call(channel: &Channel, rpc: Rpc, token: Option<&str>, hub: &str) -> Re
     tokio::time::timeout(DEADLINE, result).await.expect("an answer in time").map(drop)
 }
 
-async fn ask(
+async fn submit(
     http: &mut SendRequest<Full<bytes::Bytes>>,
     (method, path): (&str, &str),
     token: Option<&str>,
@@ -282,7 +282,7 @@ async fn each_role_has_its_listed_permissions_only_on_its_own_hubs() {
                     Need::Hub(action) | Need::HubOr(action, _) => may(*action),
                     Need::Somewhere(action) => grants(role).contains(action),
                 };
-                let status = ask(&mut http, (method, path), Some(name), hub).await.status().as_u16();
+                let status = submit(&mut http, (method, path), Some(name), hub).await.status().as_u16();
                 if (status != 403) != expected || status == 401 {
                     wrong.push(format!("{name} {method} {path} {hub}: {status}"));
                 }
@@ -331,12 +331,12 @@ async fn only_health_is_served_without_credentials() {
     for token in [None, Some("bob")] {
         let refused = call(&grpc, Rpc::GetInstance, token, OWN).await.expect_err("no caller is known");
         assert_eq!(refused.code(), Code::Unauthenticated, "{refused}");
-        let answer = ask(&mut http, ("GET", "/api/v1/hubs"), token, OWN).await;
+        let answer = submit(&mut http, ("GET", "/api/v1/hubs"), token, OWN).await;
         assert_eq!(answer.status(), 401);
         assert_eq!(answer.headers()[header::WWW_AUTHENTICATE], HeaderValue::from_static("Bearer"));
     }
-    assert_eq!(ask(&mut http, ("GET", "/healthz"), None, OWN).await.status(), 200);
-    assert_eq!(ask(&mut http, ("GET", "/api/v1/hubs"), Some("ann"), OWN).await.status(), 200);
+    assert_eq!(submit(&mut http, ("GET", "/healthz"), None, OWN).await.status(), 200);
+    assert_eq!(submit(&mut http, ("GET", "/api/v1/hubs"), Some("ann"), OWN).await.status(), 200);
     // Plaintext clients get no response.
     let plain = TaskHubSidecarServiceClient::connect(format!("http://{}", guarded.server.grpc()[0])).await;
     if let Ok(mut plain) = plain {
@@ -369,7 +369,7 @@ async fn tls_loopback_listener_requires_credentials_and_the_open_one_does_not() 
     assert_eq!(refused.code(), Code::Unauthenticated);
     call(&grpc, Rpc::Hello, Some("worker"), OWN).await.expect("it is known");
     for (token, status) in [(None, 401), (Some("ann"), 200)] {
-        assert_eq!(ask(&mut http, ("GET", "/api/v1/hubs"), token, OWN).await.status(), status);
+        assert_eq!(submit(&mut http, ("GET", "/api/v1/hubs"), token, OWN).await.status(), status);
     }
     guarded.server.stop().await.expect("an orderly stop");
 }
@@ -386,7 +386,7 @@ async fn new_token_works_immediately_on_a_node_that_was_not_notified() {
         ..CreateCredential::default()
     };
     guarded.server.node.catalog().propose(Command::CreateCredential(bob)).await.expect("the catalog answers");
-    assert_eq!(ask(&mut http, ("GET", "/api/v1/hubs"), Some("bob"), OWN).await.status(), 200);
+    assert_eq!(submit(&mut http, ("GET", "/api/v1/hubs"), Some("bob"), OWN).await.status(), 200);
     guarded.server.stop().await.expect("an orderly stop");
 }
 

@@ -82,7 +82,7 @@ async fn body_delayed_until_after_revocation_has_no_effect() {
     stream.read_exact(&mut continue_line).await.expect("the body is asked for");
     let revoke = Command::RemoveCredential(RemoveCredential { name: "thief".to_owned() });
     guarded.server.node.catalog().propose(revoke).await.expect("the catalog answers");
-    guarded.server.api.access().ask(&guarded.server.node).await.expect("the catalog answers");
+    guarded.server.api.access().submit(&guarded.server.node).await.expect("the catalog answers");
     stream.write_all(body.as_bytes()).await.expect("it reads");
     let mut status = [0; 12];
     stream.read_exact(&mut status).await.expect("an answer");

@@ -121,7 +121,7 @@ async fn cluster_wide_credential_is_limited_to_its_role() {
     for (method, path, expected) in WHO_MAY {
         let mut admitted = Vec::new();
         for role in ROLES {
-            if ask(&mut http, (method, path), Some(role_name(role)), OWN).await.status() != 403 {
+            if submit(&mut http, (method, path), Some(role_name(role)), OWN).await.status() != 403 {
                 admitted.push(role);
             }
         }

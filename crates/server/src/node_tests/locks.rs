@@ -55,7 +55,9 @@ async fn planted(platform: Platform, messages: &[Message]) -> (Server, Client) {
             messages,
             from_index: 0,
         };
-        requests.push(async move { hub.ask_partition(PartitionId(0), Command::ReceiveMessages(sent)).await });
+        requests.push(async move {
+            hub.submit_to_partition(PartitionId(0), Command::ReceiveMessages(sent)).await
+        });
     }
     // Messages are acknowledged to their sender, not answered.
     tokio::spawn(futures_util::future::join_all(requests));

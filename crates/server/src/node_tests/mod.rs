@@ -261,7 +261,7 @@ async fn restart_under_a_new_id_keeps_a_non_json_input() {
     let (name, input) = ("Order".to_owned(), Some("plain text".to_owned()));
     let start =
         StartOrchestration { instance: "x".into(), execution: "e".into(), name, input, ..Default::default() };
-    hub.ask(&id("x"), Command::StartOrchestration(start)).await.expect("it is started");
+    hub.submit(&id("x"), Command::StartOrchestration(start)).await.expect("it is started");
     let (_, again) = client.call("POST", "/runtime/webhooks/durabletask/instances/x/restart", None).await;
     let found = hub.instance(&id(again["id"].as_str().expect("an id")), true).await.expect("an answer");
     assert_eq!(found.and_then(|it| it.input).as_deref(), Some("plain text"));

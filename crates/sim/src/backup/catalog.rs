@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use engine::catalog::backup::{RestoreJob, RestoreStage, backups};
 use engine::catalog::{
-    self, Command, CreateHub, Effect, Entry, HubView, Placed, RaiseEdition, Refusal, RegisterNode, Reply,
+    self, Command, CreateHub, Effect, Entry, HubView, Placed, RaiseClusterVersion, Refusal, RegisterNode,
+    Reply,
 };
 use engine::id::{HubId, LogId};
 use engine::rows::{Needs, WorkingSet};
@@ -56,7 +57,10 @@ impl<'a> Catalog<'a> {
     /// A catalog with the founders and the source hub.
     pub(crate) fn new(run: &'a Run) -> Result<Self, Violation> {
         let (catalog, nodes) = (Self::empty(run), FOUNDERS.map(registration).map(Command::RegisterNode));
-        let raise = Command::RaiseEdition(RaiseEdition { to: catalog::EDITION, nodes: FOUNDERS.to_vec() });
+        let raise = Command::RaiseClusterVersion(RaiseClusterVersion {
+            to: catalog::CLUSTER_VERSION,
+            nodes: FOUNDERS.to_vec(),
+        });
         for command in
             nodes.into_iter().chain([raise, Command::CreateHub(definition(SOURCE, run.archive.partitions))])
         {

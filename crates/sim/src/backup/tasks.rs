@@ -63,7 +63,7 @@ pub(crate) struct Run {
 impl Run {
     pub(crate) fn new(world: World, random: SimEntropy) -> Self {
         let store = Arc::new(SimStore::new(random.below(u64::MAX)));
-        let bucket = Bucket { store: store.clone(), edition: engine::catalog::EDITION };
+        let bucket = Bucket { store: store.clone(), cluster_version: engine::catalog::CLUSTER_VERSION };
         let archive =
             Archive { bucket, id: "source".to_owned(), lineage: 1, partitions: world.setup.partitions };
         Self {

@@ -230,7 +230,7 @@ impl World {
             SimEvent::Rows { to, partition, carried } => self.deliver_snapshot(to, partition, &carried),
             SimEvent::Message { to, partition, from, bytes } => self.message(to, partition, from, bytes),
             SimEvent::Ask { to, partition, request, requester } => {
-                self.ask(to, partition, *request, requester)
+                self.submit(to, partition, *request, requester)
             }
             SimEvent::Query { to, partition, query, committed, requester } => {
                 self.submit_query(to, partition, (*query, committed), requester)

@@ -376,7 +376,7 @@ pub struct Process {
     /// The time according to a majority of the seed nodes.
     pub agreed: AgreedTime,
     /// The cluster version known to this process.
-    pub edition: Agreed,
+    pub cluster_version: Agreed,
 }
 
 /// Why a process could not start.
@@ -446,7 +446,7 @@ impl Process {
             ticks: 0,
             clock: StampClock::new(clock, agreed.clone()),
             agreed,
-            edition: setup.first_edition(),
+            cluster_version: setup.first_cluster_version(),
         };
         process.corrupt_replicas.found(&recovered.remains);
         if setup.sites > 0 {
@@ -521,7 +521,7 @@ impl Process {
             id => Machine::Partition { id, of: setup.partitions },
         };
         let serving = if partition == CATALOG { Serving::default() } else { self.serving.clone() };
-        let tuning = Tuning { serving, agreed: self.edition.clone(), ..tuning(setup) };
+        let tuning = Tuning { serving, agreed: self.cluster_version.clone(), ..tuning(setup) };
         let lineage = replica_spec.founded.map_or(Origin::lineage_of(origin), |it| Lineage(it.lineage));
         let parts = Parts { machine, group, tables, lineage, tuning };
         let core = Partition::open(parts)?;

@@ -26,7 +26,7 @@ impl World {
         leaders
     }
 
-    pub(super) fn ask(
+    pub(super) fn submit(
         &mut self,
         to: usize,
         partition: PartitionId,

@@ -125,8 +125,8 @@ impl World {
                 self.reconcile(pid, request.run())?;
             }
             Action::ProposeMoves(moves) => self.propose_moves(pid, &moves)?,
-            Action::RaiseEdition(raise) => {
-                self.propose(pid, catalog::Command::RaiseEdition(raise), Call::Change)
+            Action::RaiseClusterVersion(raise) => {
+                self.propose(pid, catalog::Command::RaiseClusterVersion(raise), Call::Change)
             }
             // Simulated nodes poll the catalog and have no listeners.
             Action::AnnounceChange | Action::SyncHub { .. } | Action::HubsSynced | Action::Publish(_) => {}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use control::LocalState;
 use control::repair::ReplicaFault;
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::serving::Group;
 use storage::GroupKey;
@@ -75,11 +75,11 @@ impl LocalState for SimulatedNode<'_> {
         (0..self.world.nodes.len()).map(node_id).filter(|node| !absent.is_silent(*node)).collect()
     }
 
-    fn peer_editions(&self) -> BTreeMap<NodeId, u32> {
-        self.connected_nodes().into_iter().map(|node| (node, EDITION)).collect()
+    fn peer_cluster_versions(&self) -> BTreeMap<NodeId, u32> {
+        self.connected_nodes().into_iter().map(|node| (node, CLUSTER_VERSION)).collect()
     }
 
-    fn agreed_edition(&self) -> u32 {
-        self.process.edition.edition()
+    fn agreed_cluster_version(&self) -> u32 {
+        self.process.cluster_version.cluster_version()
     }
 }

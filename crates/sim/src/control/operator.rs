@@ -7,7 +7,7 @@ use control::repair::without;
 use engine::catalog::placement::{self, Loads, Requirements};
 use engine::catalog::{
     self, Audited, CreateHub, HUB_KEY_BYTES, Lease, LeaseCause, Link, MoveLease, NodeState, NodeView,
-    PlaceReplicas, Placed, PlacementPolicy, PlacementView, RaiseEdition, RegisterNode, RemoveNode,
+    PlaceReplicas, Placed, PlacementPolicy, PlacementView, RaiseClusterVersion, RegisterNode, RemoveNode,
     ReplicaView, SetNodeState, SetPlacementPolicy, SetReplication, Survive,
 };
 use engine::id::{NodeId, PartitionId};
@@ -41,8 +41,8 @@ impl World {
             self.operate(&catalog::Command::RegisterNode(register))?;
             if node == 0 {
                 // As a single node does. Later nodes report their version before they join.
-                let raise = RaiseEdition { to: catalog::EDITION, nodes: vec![1] };
-                self.operate(&catalog::Command::RaiseEdition(raise))?;
+                let raise = RaiseClusterVersion { to: catalog::CLUSTER_VERSION, nodes: vec![1] };
+                self.operate(&catalog::Command::RaiseClusterVersion(raise))?;
             }
         }
         let nodes = self.catalog_rows().and_then(|rows| catalog::nodes(&rows, None, usize::MAX).ok());

@@ -117,7 +117,7 @@ impl Run {
 
     fn link_store(self: &Arc<Self>, cluster: usize) -> LinkStore {
         let store = Arc::new(Connection(Arc::clone(self), cluster));
-        LinkStore::new(Bucket { store, edition: BACKUP_SINCE }, "orders")
+        LinkStore::new(Bucket { store, cluster_version: BACKUP_SINCE }, "orders")
     }
 
     /// The gate of a hub that has just been opened.

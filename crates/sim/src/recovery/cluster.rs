@@ -7,7 +7,8 @@ use std::time::Duration;
 use archive::objects::LogEntry;
 use engine::catalog::recovery::{RecoveryJob, recoveries};
 use engine::catalog::{
-    self, CATALOG, Command, CreateHub, PlaceReplicas, Placed, PlacementView, RaiseEdition, RegisterNode,
+    self, CATALOG, Command, CreateHub, PlaceReplicas, Placed, PlacementView, RaiseClusterVersion,
+    RegisterNode,
 };
 use engine::id::{NodeId, PartitionId};
 use engine::recovery::{Evidence, Position};
@@ -94,8 +95,8 @@ impl<'a> Cluster<'a> {
             let about = RegisterNode { witness: cluster.is_witness(node), ..registration(node_id(node).0) };
             cluster.catalog.must_apply(Command::RegisterNode(about))?;
             if node == 0 {
-                let raise = RaiseEdition { to: catalog::EDITION, nodes: ids(&[node]) };
-                cluster.catalog.must_apply(Command::RaiseEdition(raise))?;
+                let raise = RaiseClusterVersion { to: catalog::CLUSTER_VERSION, nodes: ids(&[node]) };
+                cluster.catalog.must_apply(Command::RaiseClusterVersion(raise))?;
             }
             let leasing = Leasing::new(cluster.placement(CATALOG_GROUP));
             cluster.state().members.push(Member {

@@ -65,7 +65,7 @@ pub(super) async fn renew(cluster: &Cluster<'_>) -> Result<(), Violation> {
             if cluster.fate(node) == Fate::Connected && cluster.run.random.chance(600) {
                 read_catalog(cluster, node, &seeds)?;
             }
-            cluster.process(node).map_or(Ok(()), |process| ask(cluster, process))?;
+            cluster.process(node).map_or(Ok(()), |process| submit(cluster, process))?;
         }
         cluster
             .jobs()
@@ -92,7 +92,7 @@ fn read_catalog(cluster: &Cluster<'_>, node: usize, seeds: &PlacementView) -> Re
     report.map_or(Ok(()), |report| cluster.catalog.must_apply(Command::NoteSeedSet(report)))
 }
 
-fn ask(cluster: &Cluster<'_>, process: ProcessId) -> Result<(), Violation> {
+fn submit(cluster: &Cluster<'_>, process: ProcessId) -> Result<(), Violation> {
     let (node, now) = (process.node, now(cluster));
     let (mut seeds, bridges) = {
         let leasing = &mut cluster.state().members[node].leasing;

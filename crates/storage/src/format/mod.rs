@@ -11,7 +11,7 @@ pub(crate) const VERSION: &str = "outlast node log 1\n";
 
 /// The format file of a directory that requires a cluster version. Programs that predate cluster versions reject it
 /// too.
-pub(crate) fn with_edition(cluster_version: u32) -> String {
+pub(crate) fn with_cluster_version(cluster_version: u32) -> String {
     format!("{}, edition {cluster_version}\n", VERSION.trim_end())
 }
 
@@ -25,10 +25,10 @@ pub(crate) fn is_from_later_version(bytes: &[u8]) -> bool {
 }
 
 /// The cluster version in a format file, or 0 if it has none; `None` for another WAL format.
-pub(crate) fn edition_in(bytes: &[u8]) -> Option<u32> {
+pub(crate) fn cluster_version_in(bytes: &[u8]) -> Option<u32> {
     if bytes == VERSION.as_bytes() {
         return Some(0);
     }
     let cluster_version = str::from_utf8(bytes).ok()?.trim_end().rsplit(' ').next()?.parse().ok()?;
-    (bytes == with_edition(cluster_version).as_bytes()).then_some(cluster_version)
+    (bytes == with_cluster_version(cluster_version).as_bytes()).then_some(cluster_version)
 }

@@ -23,8 +23,8 @@ mod survey;
 pub mod types;
 mod wal;
 
-pub use open::note_edition;
-pub use survey::check_edition;
+pub use open::persist_cluster_version;
+pub use survey::check_cluster_version;
 pub(crate) use survey::unmarked_append;
 pub use types::{
     Damage, GroupKey, GroupLog, Options, Record, Recovered, Roster, SurvivingTail, Tail, TailReport, Usage,

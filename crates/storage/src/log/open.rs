@@ -21,7 +21,7 @@ use super::wal::Wal;
 use crate::directory;
 use crate::error::Error;
 use crate::format::v1::Header;
-use crate::format::{VERSION, with_edition};
+use crate::format::{VERSION, with_cluster_version};
 
 /// Opens or creates the log in `dir`.
 pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(Wal, Recovered), Error> {
@@ -304,8 +304,8 @@ fn write_format(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
 }
 
 /// Durably records the minimum cluster version that a program needs to use this directory. The log must be open.
-pub fn note_edition(disk: &dyn Disk, dir: &Path, cluster_version: u32) -> Result<(), Error> {
-    replace(disk, dir, &survey::format_path(dir), with_edition(cluster_version).as_bytes())
+pub fn persist_cluster_version(disk: &dyn Disk, dir: &Path, cluster_version: u32) -> Result<(), Error> {
+    replace(disk, dir, &survey::format_path(dir), with_cluster_version(cluster_version).as_bytes())
 }
 
 /// Atomically and durably replaces a small file.

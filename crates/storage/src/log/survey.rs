@@ -16,7 +16,7 @@ use super::segment::{self, Segment};
 use super::types::Damage;
 use crate::error::Error;
 use crate::format::v1::{Append, Closed, HEADER_LEN, Header, Place};
-use crate::format::{VERSION, edition_in, is_from_later_version, v1};
+use crate::format::{VERSION, cluster_version_in, is_from_later_version, v1};
 
 /// The contents of a WAL directory.
 pub(super) struct Survey {
@@ -39,7 +39,7 @@ pub(super) fn closed_path(dir: &Path) -> PathBuf {
 }
 
 /// Reads the cluster version recorded in a WAL directory, or 0 if none. Fails if it is above `known`.
-pub fn check_edition(disk: &dyn Disk, dir: &Path, known: u32) -> Result<u32, Error> {
+pub fn check_cluster_version(disk: &dyn Disk, dir: &Path, known: u32) -> Result<u32, Error> {
     let cluster_version = check_format(disk, dir)?.unwrap_or(0);
     if cluster_version > known {
         let (found, known) =
@@ -53,7 +53,7 @@ pub fn check_edition(disk: &dyn Disk, dir: &Path, known: u32) -> Result<u32, Err
 pub(super) fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Option<u32>, Error> {
     let path = format_path(dir);
     let Some(bytes) = small_file(disk, &path)? else { return Ok(None) };
-    if let Some(cluster_version) = edition_in(&bytes) {
+    if let Some(cluster_version) = cluster_version_in(&bytes) {
         return Ok(Some(cluster_version));
     }
     let found = String::from_utf8_lossy(&bytes[..bytes.len().min(40)]).trim().to_owned();

@@ -121,10 +121,10 @@ fn a_closed_log_says_that_it_was_clean(disk: &Arc<dyn Disk>, dir: &Path) {
 }
 
 fn an_edition_stays_noted_and_a_later_one_is_refused(disk: &Arc<dyn Disk>, dir: &Path) {
-    let noted = |known| crate::log::check_edition(&**disk, dir, known);
+    let noted = |known| crate::log::check_cluster_version(&**disk, dir, known);
     drop(open(disk, dir));
     assert_eq!(noted(4).ok(), Some(0), "a new log needs no cluster version");
-    crate::log::note_edition(&**disk, dir, 5).expect("it can be written");
+    crate::log::persist_cluster_version(&**disk, dir, 5).expect("it can be written");
     drop(open(disk, dir));
     assert_eq!(noted(5).ok(), Some(5), "opening leaves it");
     assert!(

@@ -50,10 +50,10 @@ pub struct Origin {
     /// Whether the first thaw takes the hub over from another cluster.
     #[prost(bool, tag = "5")]
     pub supersedes: bool,
-    /// The owner that it supersedes. From edition 6 on; before, that is the source.
+    /// The owner that it supersedes. From cluster version 6 on; before, that is the source.
     #[prost(message, optional, boxed, tag = "6")]
     pub takeover: Option<Box<Takeover>>,
-    /// The hub writes nothing to its source and sends no webhooks. From edition 6 on.
+    /// The hub writes nothing to its source and sends no webhooks. From cluster version 6 on.
     #[prost(bool, tag = "7")]
     pub rehearsal: bool,
 }

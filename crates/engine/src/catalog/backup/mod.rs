@@ -1,4 +1,4 @@
-//! Where each hub is backed up, and the restores in progress. Needs edition 5.
+//! Where each hub is backed up, and the restores in progress. Needs cluster version 5.
 
 mod job;
 mod link;
@@ -19,9 +19,9 @@ use super::{AdminOp, AuditText, Command, POLICY_SINCE, Refusal, Reply, State};
 use crate::id::HubId;
 use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// The edition that backup, restore and freeze need.
+/// The cluster version that backup, restore and freeze need.
 pub const BACKUP_SINCE: u32 = 5;
-/// The edition that [`Origin::takeover`] and [`Origin::rehearsal`] need.
+/// The cluster version that [`Origin::takeover`] and [`Origin::rehearsal`] need.
 pub const TAKEOVER_SINCE: u32 = 6;
 /// Retention period unless the operator sets another.
 pub const KEEP_DAYS: u32 = 7;
@@ -158,7 +158,7 @@ impl State<'_> {
 
     /// Gives the cluster default to a hub that was never configured.
     pub(super) fn inherit_backup(&mut self, row: &mut HubRow) {
-        let is_scratch = if self.has_edition(POLICY_SINCE) {
+        let is_scratch = if self.has_cluster_version(POLICY_SINCE) {
             row.drill != 0
         } else {
             super::drills::is_scratch_name(&row.name)

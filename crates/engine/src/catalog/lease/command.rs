@@ -33,7 +33,7 @@ pub struct MoveLease {
     /// The target app; empty for any app. If absent, the target of the move in progress, or else the current app.
     #[prost(string, optional, tag = "9")]
     pub app: Option<String>,
-    /// Refines the cause. From edition 5 on.
+    /// Refines the cause. From cluster version 5 on.
     #[prost(enumeration = "super::MoveReason", tag = "125")]
     pub reason: i32,
 }
@@ -135,7 +135,7 @@ pub struct SetLeasePolicy {
     /// The whole new policy.
     #[prost(message, required, tag = "3")]
     pub policy: LeasePolicy,
-    /// Sites named by the previous policy need not have nodes. From edition 4 on.
+    /// Sites named by the previous policy need not have nodes. From cluster version 4 on.
     #[prost(bool, tag = "4")]
     pub keeps_sites: bool,
 }

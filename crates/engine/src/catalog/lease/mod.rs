@@ -273,9 +273,9 @@ impl State<'_> {
             began: moved.began,
             ended: self.at.into(),
             pause_ms: grant.pause_ms,
-            open: grant.open.filter(|_| self.cluster_settings().edition() > 1),
+            open: grant.open.filter(|_| self.cluster_settings().cluster_version() > 1),
             unsettled: Vec::new(),
-            positions: if self.cluster_settings().edition() > 1 {
+            positions: if self.cluster_settings().cluster_version() > 1 {
                 grant.positions.clone()
             } else {
                 Vec::new()

@@ -83,11 +83,11 @@ pub(super) fn cannot_move(
 /// Whether a move targets a drained site. A lease that is there, or moving back there, may stay.
 pub(super) fn targets_drained_site(lease: &Lease, command: &MoveLease) -> bool {
     use LeaseCause::{Created, Expired, FailBack, Failover, GivenUp, HandOver, Release, Renewed, TakeOver};
-    let comes_anew = match command.cause() {
+    let is_redelivered = match command.cause() {
         HandOver | TakeOver | Release | FailBack | Failover => command.to != lease.owner,
         Created | GivenUp | Expired | Renewed => false,
     };
-    comes_anew && lease.policy.drained.contains(&command.to)
+    is_redelivered && lease.policy.drained.contains(&command.to)
 }
 
 /// Why the command is invalid for any lease, if it is.

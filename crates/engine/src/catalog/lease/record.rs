@@ -166,7 +166,7 @@ pub struct LeaseMove {
     /// The app; see [`Lease::app`].
     #[prost(string, tag = "8")]
     pub app: String,
-    /// Refines the cause. From edition 5 on.
+    /// Refines the cause. From cluster version 5 on.
     #[prost(enumeration = "super::MoveReason", tag = "125")]
     pub reason: i32,
 }
@@ -226,7 +226,7 @@ pub struct LeaseChange {
     /// See `GrantLease::positions`.
     #[prost(message, repeated, tag = "15")]
     pub positions: Vec<LogPosition>,
-    /// Refines the cause. From edition 5 on.
+    /// Refines the cause. From cluster version 5 on.
     #[prost(enumeration = "super::MoveReason", tag = "125")]
     pub reason: i32,
 }
@@ -304,7 +304,7 @@ pub struct LeasePolicy {
     /// The failure timeout of the owner site; 0 uses each node's setting.
     #[prost(uint32, tag = "10")]
     pub silence_ms: u32,
-    /// Whether the hub fails over when its owner has no workers. Absent, and so off, for a hub from before edition 5.
+    /// Whether the hub fails over when its owner has no workers. Absent, and so off, for a hub from before cluster version 5.
     #[prost(bool, optional, tag = "125")]
     pub follow_workers: Option<bool>,
 }
@@ -361,8 +361,8 @@ impl LeasePolicy {
         self.ownership() == Ownership::EverySite
     }
 
-    /// Whether it has settings that edition 1 nodes would drop.
-    pub(crate) fn needs_edition_2(&self) -> bool {
+    /// Whether it has settings that cluster version 1 nodes would drop.
+    pub(crate) fn needs_cluster_version_2(&self) -> bool {
         let is_gated = |wanted: &FailBack| wanted.is_approved_first || !wanted.ask.is_empty();
         self.silence_ms > 0
             || !self.grants.is_empty()

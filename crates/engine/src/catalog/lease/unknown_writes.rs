@@ -51,7 +51,7 @@ impl State<'_> {
         &mut self,
         command: &RecordUnknownWrites,
     ) -> Loaded<Reply> {
-        let cluster_version = self.cluster_settings().edition();
+        let cluster_version = self.cluster_settings().cluster_version();
         let is_write = |write: &UnknownWrite| {
             (1..=VERB_BYTES_MAX).contains(&write.verb.len())
                 && InstanceId::parse_in(cluster_version, &write.instance).is_ok()

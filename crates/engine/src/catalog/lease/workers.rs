@@ -8,7 +8,7 @@ use crate::catalog::{Refusal, Reply, State};
 use crate::id::HubId;
 use crate::rows::Loaded;
 
-/// First edition in which a lease follows its workers and a new hub can be pinned to an app.
+/// First cluster version in which a lease follows its workers and a new hub can be pinned to an app.
 pub const FOLLOW_WORKERS_SINCE: u32 = 5;
 
 /// Refines a move's cause.

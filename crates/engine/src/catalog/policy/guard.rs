@@ -19,7 +19,7 @@ impl State<'_> {
         }
         let reply = self.change(command)?;
         // Plans that were computed before this change are out of date.
-        if !matches!(reply, Reply::Refused(_) | Reply::Unchanged(_)) && self.has_edition(2) {
+        if !matches!(reply, Reply::Refused(_) | Reply::Unchanged(_)) && self.has_cluster_version(2) {
             self.meta.cluster_settings.get_or_insert_default().version += 1;
         }
         Ok(reply)
@@ -50,7 +50,7 @@ impl State<'_> {
         };
         // Approvals name their target, and that name may soon stand for other data.
         let frees_name = [AdminOp::RemoveHub, AdminOp::ReplaceHub, AdminOp::PurgeService];
-        if self.has_edition(POLICY_SINCE)
+        if self.has_cluster_version(POLICY_SINCE)
             && self.cluster_settings().needs_approval
             && frees_name.contains(&policy.operation)
             && !matches!(reply, Reply::Refused(_))
@@ -71,7 +71,7 @@ impl State<'_> {
         event: &RecordAuditEvent,
     ) -> Loaded<Option<Refusal>> {
         let mut settings = self.cluster_settings();
-        if self.has_edition(POLICY_SINCE) {
+        if self.has_cluster_version(POLICY_SINCE) {
             // First, so that a command that cannot run neither requests an approval nor uses one up.
             if event.refused || (self.is_locked() && self.is_guarded(policy, |rules| rules.lock)?) {
                 return Ok(Some(Refusal::Locked));
@@ -110,7 +110,7 @@ impl State<'_> {
 
     fn is_guarded(&self, policy: &Policy, guard: fn(Rules) -> Guard) -> Loaded<bool> {
         let rules = policy.operation.rules();
-        if !guard(rules).applies(self.cluster_settings().edition()) {
+        if !guard(rules).applies(self.cluster_settings().cluster_version()) {
             return Ok(false);
         }
         match &policy.audit {

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::partition::command::HOLDING_SINCE;
 
-/// First edition that checks the lock before approval, audits every refusal by a guard, and stores which drill owns a
+/// First cluster version that checks the lock before approval, audits every refusal by a guard, and stores which drill owns a
 /// hub.
 pub const POLICY_SINCE: u32 = 6;
 
@@ -30,7 +30,7 @@ pub type AuditText = (AdminOp, String, String);
 pub struct Policy {
     /// Determines the guards. If the current state matters, this is the strictest candidate.
     pub operation: AdminOp,
-    /// First edition that knows the command and all fields that it uses.
+    /// First cluster version that knows the command and all fields that it uses.
     pub since: u32,
     /// `None` if the command cannot be wrapped in [`Command::Audited`].
     pub audit: Option<RecordAuditEvent>,
@@ -53,8 +53,8 @@ impl Policy {
         text.map_or(Self::bookkeeping(since), Self::from)
     }
 
-    fn needs(self, edition: u32, is_used: bool) -> Self {
-        Self { since: if is_used { self.since.max(edition) } else { self.since }, ..self }
+    fn needs(self, cluster_version: u32, is_used: bool) -> Self {
+        Self { since: if is_used { self.since.max(cluster_version) } else { self.since }, ..self }
     }
 
     fn of_event(event: &RecordAuditEvent) -> Self {
@@ -121,7 +121,7 @@ impl Command {
             }
             Self::GrantLease(it) => Policy::of(Op::GrantLease, &it.hub, &it.to),
             Self::SetLeasePolicy(it) => Policy::of(Op::SetLeasePolicy, &it.hub, "")
-                .needs(2, it.policy.needs_edition_2())
+                .needs(2, it.policy.needs_cluster_version_2())
                 .needs(KEEPS_SITES_SINCE, it.keeps_sites)
                 .needs(FOLLOW_WORKERS_SINCE, it.policy.follow_workers.is_some()),
             Self::NoteOwner(it) => {
@@ -166,8 +166,8 @@ impl Command {
             Self::NoteWorker(_) => Policy::bookkeeping(FOLLOW_WORKERS_SINCE),
             Self::AssignService(_) => Policy::bookkeeping(SERVICES_SINCE),
             Self::RaiseFences(_) | Self::NoteSeedSet(_) => Policy::bookkeeping(FENCES_SINCE),
-            // Proposed only while all nodes support them, but before the edition says so.
-            Self::RaiseEdition(_) | Self::RaiseUnlessHeld(_) => Policy::bookkeeping(1),
+            // Proposed only while all nodes support them, but before the cluster version says so.
+            Self::RaiseClusterVersion(_) | Self::RaiseUnlessHeld(_) => Policy::bookkeeping(1),
 
             // The commands inside are guarded and audited one by one.
             Self::Audited(it) => Policy::bookkeeping(it.command.as_ref().map_or(1, |it| it.policy().since))

@@ -19,11 +19,11 @@ pub enum Guard {
 
 impl Guard {
     /// Whether the catalog enforces it in this cluster version.
-    pub fn applies(self, edition: u32) -> bool {
+    pub fn applies(self, cluster_version: u32) -> bool {
         match self {
             Never => false,
             Always => true,
-            Since(first) => edition >= first,
+            Since(first) => cluster_version >= first,
         }
     }
 }

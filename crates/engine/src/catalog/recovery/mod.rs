@@ -1,4 +1,4 @@
-//! Recoveries of partitions that have lost their quorum, and their receipts. Needs edition 5.
+//! Recoveries of partitions that have lost their quorum, and their receipts. Needs cluster version 5.
 //!
 //! One entry moves all partitions of a job to the new lineage, so a crash leaves either all or none of them there.
 
@@ -21,7 +21,7 @@ use super::{Command, NodeState, Refusal, Reply, SetNodeState, State, rows};
 use crate::id::{HubId, PartitionId};
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// The edition that recovery needs.
+/// The cluster version that recovery needs.
 pub const RECOVERY_SINCE: u32 = 5;
 /// Receipts of finished recoveries that are kept.
 const RECEIPTS_MAX: usize = 100;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{StoredReplicas, edit};
 use crate::catalog::recovery::Founded;
 use crate::catalog::rows::{self, HubRow, PlacementRow, ReplicaPart, approval_key, lease_key, placement_key};
-use crate::catalog::{Approval, CATALOG, EDITION, Lease, NodeView, State, WITNESSES_FROM, leases};
+use crate::catalog::{Approval, CATALOG, CLUSTER_VERSION, Lease, NodeView, State, WITNESSES_FROM, leases};
 use crate::id::{HubId, NodeId, PartitionId};
 use crate::rows::{Loaded, Needs, WorkingSet};
 use crate::serving::fencing::Fencing;
@@ -93,7 +93,7 @@ impl State<'_> {
         meta.replicas =
             replicas.map(|it| it.replica % WITNESSES_FROM).fold(meta.replicas, u64::max) + COUNTER_LEAP;
         let settings = meta.cluster_settings.get_or_insert_default();
-        settings.agreed = EDITION;
+        settings.agreed = CLUSTER_VERSION;
         settings.version += COUNTER_LEAP;
         if settings.services_version > 0 {
             settings.services_version += COUNTER_LEAP;

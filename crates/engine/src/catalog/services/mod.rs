@@ -18,7 +18,7 @@ use crate::partition::command::Moment;
 use crate::rows::{KeyBuilder, Needs, Range, Row, Transaction, WorkingSet, decode};
 use crate::time::Timestamp;
 
-/// First edition with hosted services, the deployer role and capacity reserves.
+/// First cluster version with hosted services, the deployer role and capacity reserves.
 pub const SERVICES_SINCE: u32 = 5;
 /// Services per cluster, including deleted ones.
 pub const SERVICES_MAX: usize = 100;

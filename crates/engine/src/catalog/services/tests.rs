@@ -4,7 +4,7 @@ use super::placement::{Host, HostState, choose};
 use super::*;
 use crate::catalog::placement::tests::node;
 use crate::catalog::tests::Machine;
-use crate::catalog::{Command, Effect, NodeState, NodeView, RaiseEdition, Refusal, Reply};
+use crate::catalog::{Command, Effect, NodeState, NodeView, RaiseClusterVersion, Refusal, Reply};
 
 fn definition() -> Definition {
     Definition { command: vec!["web".to_owned()], hub: "orders".to_owned(), ..Definition::default() }
@@ -41,7 +41,8 @@ fn commands_need_the_edition_and_the_current_revision() {
     };
     let import = Command::ChangeService(ChangeService::import(&service(2, &[])).unwrap());
     assert_eq!(machine.apply(import.clone()), [Effect::Reply(Reply::Refused(Refusal::NodesOlder))]);
-    machine.apply(Command::RaiseEdition(RaiseEdition { to: SERVICES_SINCE, nodes: Vec::new() }));
+    machine
+        .apply(Command::RaiseClusterVersion(RaiseClusterVersion { to: SERVICES_SINCE, nodes: Vec::new() }));
     assert_eq!(machine.apply(import.clone()), noted);
     assert_eq!(machine.apply(import.clone()), outdated);
 

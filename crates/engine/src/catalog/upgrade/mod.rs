@@ -8,11 +8,11 @@ mod job;
 pub use self::job::{Baseline, Member, Phase, Policy, Progress, Stage, Upgrade};
 use super::rows::{self, AuditEventRow, audit_event_key};
 use super::services::{ChangeService, Definition};
-use super::{Outcome, RaiseEdition, Refusal, Reply, State};
+use super::{Outcome, RaiseClusterVersion, Refusal, Reply, State};
 use crate::catalog::{AdminOp, AuditText};
 use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, decode};
 
-/// First edition with rolling upgrades.
+/// First cluster version with rolling upgrades.
 pub const UPGRADES_SINCE: u32 = 5;
 /// The audit verb that holds the cluster version. It is stored, so it never changes.
 pub const HOLD_VERB: &str = AdminOp::HoldUpgrade.rules().verb;
@@ -49,13 +49,13 @@ pub struct UpdateUpgrade {
 
 /// Raises the cluster version, unless a hold was committed after the proposer looked for one.
 ///
-/// This is a command and not a field of [`RaiseEdition`]. After a refusal, nodes may return to the previous release,
+/// This is a command and not a field of [`RaiseClusterVersion`]. After a refusal, nodes may return to the previous release,
 /// which skips an unknown command but would ignore a field and raise the version.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RaiseUnlessHeld {
     /// Executed if there is no hold.
     #[prost(message, required, tag = "1")]
-    pub raise: RaiseEdition,
+    pub raise: RaiseClusterVersion,
     /// The last audit event that the proposer has read.
     #[prost(uint64, tag = "2")]
     pub checked: u64,
@@ -91,7 +91,7 @@ impl State<'_> {
         let earlier = all(&self.tx)?;
         let mut upgrade = Upgrade {
             began: self.at.into(),
-            previous: self.cluster_settings().edition(),
+            previous: self.cluster_settings().cluster_version(),
             ..command.upgrade.clone()
         };
         if upgrade.id != earlier.last().map_or(1, |it| it.id + 1)
@@ -130,7 +130,7 @@ impl State<'_> {
         // A recovery raises the cluster version despite a hold, and the previous release cannot run afterwards.
         let is_too_late = upgrade.is_cluster()
             && upgrade.progress.phase() == Phase::RollingBack
-            && upgrade.previous != self.cluster_settings().edition();
+            && upgrade.previous != self.cluster_settings().cluster_version();
         if is_too_late || (upgrade.is_active() && stored.iter().any(|it| it.blocks(&upgrade))) {
             return Ok(outdated);
         }
@@ -198,6 +198,6 @@ impl State<'_> {
         if is_held || all(&self.tx)?.iter().any(Upgrade::holds_version) {
             return Ok(Reply::Refused(Refusal::PlanOutdated));
         }
-        self.raise_edition(&command.raise)
+        self.raise_cluster_version(&command.raise)
     }
 }

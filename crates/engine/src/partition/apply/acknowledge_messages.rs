@@ -11,7 +11,7 @@ use crate::rows::Loaded;
 pub(super) fn apply(state: &mut State, command: &AcknowledgeMessages) -> Loaded<()> {
     let to = PartitionId(command.from);
     let mut cursor = state.outbox_cursor(to)?;
-    let is_known = cursor.acknowledged > 0 || (cursor.lineage > 0 && state.edition >= RECOVERY_SINCE);
+    let is_known = cursor.acknowledged > 0 || (cursor.lineage > 0 && state.cluster_version >= RECOVERY_SINCE);
     let is_other_lineage = is_known && cursor.lineage != command.from_lineage;
     let upto = command.upto.min(cursor.last);
     if is_other_lineage || upto <= cursor.acknowledged {

@@ -51,8 +51,8 @@ pub(super) fn perform_all(
     addition: &mut Addition,
 ) -> Loaded<Outcome> {
     let (actions, lock_way, replaces_finished) = (&turn.actions, turn.lock_way(), turn.replaces_finished);
-    let refusal =
-        refusal(state.edition, actions).or_else(|| asking::refusal(state.edition, instance, actions));
+    let refusal = refusal(state.cluster_version, actions)
+        .or_else(|| asking::refusal(state.cluster_version, instance, actions));
     if let Some(failure) = refusal {
         let complete =
             CompleteOrchestration { failure_details: Some(failure), ..CompleteOrchestration::default() };
@@ -244,7 +244,7 @@ fn send_event(state: &mut State, step: &mut Step, action: &SendEvent) -> Loaded<
     let sent =
         EventSent { instance_id: target.to_owned(), name: action.name.clone(), input: action.data.clone() };
     step.addition.push(&confirmation(state.at, step.id, EventKind::EventSent(sent)));
-    let Ok(id) = InstanceId::parse_in(state.edition, target) else { return Ok(()) };
+    let Ok(id) = InstanceId::parse_in(state.cluster_version, target) else { return Ok(()) };
     let raised = EventRaised { name: action.name.clone(), input: action.data.clone() };
     let raised = event(state.at, EventKind::EventRaised(raised));
     let message = command::SendEvent { instance: target.to_owned(), event: raised };
@@ -252,7 +252,7 @@ fn send_event(state: &mut State, step: &mut Step, action: &SendEvent) -> Loaded<
 }
 
 fn terminate(state: &mut State, action: &TerminateOrchestration) -> Loaded<()> {
-    let Ok(id) = InstanceId::parse_in(state.edition, &action.instance_id) else { return Ok(()) };
+    let Ok(id) = InstanceId::parse_in(state.cluster_version, &action.instance_id) else { return Ok(()) };
     let message = TerminateInstance {
         instance: action.instance_id.clone(),
         parent: None,
@@ -283,7 +283,7 @@ fn create_child(
     };
     let created = EventKind::SubOrchestrationInstanceCreated(created);
     step.addition.push(&confirmation(state.at, step.id, created));
-    let problem = match InstanceId::parse_in(state.edition, &child) {
+    let problem = match InstanceId::parse_in(state.cluster_version, &child) {
         Ok(_) if EntityId::is_meant(&child) => "ids of the form @name@key belong to entities".to_owned(),
         Ok(id) => return start_child(state, instance, step, &id, action),
         Err(problem) => problem.to_string(),

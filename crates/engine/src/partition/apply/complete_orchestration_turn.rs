@@ -84,8 +84,8 @@ fn consume(
     row.answered = Some(answered);
     row.turn += 1;
     row.hold = None;
-    row.is_patched =
-        state.edition >= HOLDING_SINCE && command.version.as_ref().is_some_and(|it| !it.patches.is_empty());
+    row.is_patched = state.cluster_version >= HOLDING_SINCE
+        && command.version.as_ref().is_some_and(|it| !it.patches.is_empty());
     row.started_at = Some(row.started_at.map_or(started_at, |last| started_at.max(last.into())).into());
     if command.trace.is_some() && command.trace.as_ref() != row.span.as_deref() {
         row.span = command.trace.clone().map(Box::new);

@@ -44,6 +44,6 @@ fn apply_one(state: &mut State, turn: &CompleteOrchestrationTurn) -> Loaded<()> 
 /// The same entry without its changes.
 fn restart<'a>(state: &State<'a>) -> Loaded<State<'a>> {
     let mut restarted = State::begin(state.tx.before(), state.id, state.at)?;
-    restarted.edition = state.edition;
+    restarted.cluster_version = state.cluster_version;
     Ok(restarted)
 }

@@ -22,10 +22,10 @@ use crate::rows::Loaded;
 
 /// The error type of a child that was terminated: it has no failure of its own.
 const TERMINATED: &str = "OrchestrationTerminated";
-/// The first edition in which a failed instance keeps the events that it has not read, for a
+/// The first cluster version in which a failed instance keeps the events that it has not read, for a
 /// rewind.
 const UNREAD_KEPT_SINCE: u32 = 4;
-/// The first edition in which a recursive termination passes its reason to descendants.
+/// The first cluster version in which a recursive termination passes its reason to descendants.
 const REASON_PASSED_SINCE: u32 = 5;
 
 /// Creates an instance with an unused id.
@@ -132,8 +132,8 @@ pub(super) fn end(
         result: output.clone(),
         failure_details: failure.clone(),
     };
-    let can_be_reset = state.edition >= RESET_SINCE && instance.row.started_at.is_some();
-    if can_be_reset || (ending == Ending::Failed && state.edition >= UNREAD_KEPT_SINCE) {
+    let can_be_reset = state.cluster_version >= RESET_SINCE && instance.row.started_at.is_some();
+    if can_be_reset || (ending == Ending::Failed && state.cluster_version >= UNREAD_KEPT_SINCE) {
         state.unread_events(instance)?.iter().for_each(|raised| addition.push_hidden(raised));
     }
     addition.push_hidden(&event(state.at, EventKind::ExecutionCompleted(completed)));
@@ -226,7 +226,7 @@ fn sweep_of_children(state: &State, instance: &Instance, reason: Option<String>)
     let row = &instance.row;
     let mut sweep = SweepRow { execution: row.number, family: row.family, ..SweepRow::default() };
     sweep.set_children(ChildrenFate::Terminated);
-    sweep.reason = reason.filter(|_| state.edition >= REASON_PASSED_SINCE);
+    sweep.reason = reason.filter(|_| state.cluster_version >= REASON_PASSED_SINCE);
     instance.has_children().then_some(sweep)
 }
 

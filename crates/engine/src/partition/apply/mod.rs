@@ -44,7 +44,7 @@ pub(crate) fn run(
     command: &Command,
 ) -> Loaded<(Outcome, Effects)> {
     let mut state = State::begin(rows, id, at)?;
-    state.edition = cluster_version;
+    state.cluster_version = cluster_version;
     dispatch(&mut state, command)?;
     if state.count_references()? == Named::Missing {
         if let Command::CompleteTurns(joined) = command {

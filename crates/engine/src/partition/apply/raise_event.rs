@@ -33,7 +33,7 @@ pub(super) fn deliver(state: &mut State, instance: &mut Instance, raised: &Histo
     if !instance.is_ended() {
         state.push_inbox(instance, Addressee::Instance, raised)?;
     } else if instance.status().shown() != StatusName::Failed
-        || state.edition < RESET_SINCE
+        || state.cluster_version < RESET_SINCE
         || history > limits::REWIND_BYTES_MAX
     {
         return Ok(Reply::Unchanged);

@@ -2,7 +2,7 @@
 //!
 //! The cursor skips duplicates, processing stops at a gap, and the acknowledgement reports the
 //! position reached. Messages of another lineage are ignored without an acknowledgement. Before
-//! edition 5 they were parked and acknowledged.
+//! cluster version 5 they were parked and acknowledged.
 
 use crate::catalog::recovery::RECOVERY_SINCE;
 use crate::event::{
@@ -25,10 +25,10 @@ use crate::partition::state::keys::TaskKey;
 use crate::rows::Loaded;
 
 const EXISTS: &str = "SubOrchestrationExists";
-/// The first edition in which a parent that purges a child, or starts it again, does not wait for a
+/// The first cluster version in which a parent that purges a child, or starts it again, does not wait for a
 /// worker to confirm the child's termination.
 const TERMINATION_HASTENED_SINCE: u32 = 4;
-/// The first edition in which a retried child inherits the children of its earlier attempts.
+/// The first cluster version in which a retried child inherits the children of its earlier attempts.
 const FAMILY_INHERITED_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> {
@@ -36,7 +36,7 @@ pub(super) fn apply(state: &mut State, command: &ReceiveMessages) -> Loaded<()> 
     let known = state.received(from)?;
     let other_sender = known.is_some_and(|known| known.lineage != command.from_lineage);
     let is_other_lineage = other_sender || command.to_lineage != state.meta.lineage;
-    if is_other_lineage && state.edition >= RECOVERY_SINCE {
+    if is_other_lineage && state.cluster_version >= RECOVERY_SINCE {
         return Ok(());
     }
     let mut cursor = known.unwrap_or(ReceivedRow { lineage: command.from_lineage, last: 0 });
@@ -103,7 +103,7 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
         start_orchestration::replace(state, unrelated)?;
     }
     if let Some(mut existing) = found {
-        if is_child_of(&existing, &message.parent) && state.edition >= TERMINATION_HASTENED_SINCE {
+        if is_child_of(&existing, &message.parent) && state.cluster_version >= TERMINATION_HASTENED_SINCE {
             terminate::finish(state, &mut existing)?;
         }
         // Retries start the same child again after it ended.
@@ -116,7 +116,7 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
         }
         // Its children may still run, and recursive termination or purge finds them only through
         // this id.
-        let inherits = existing.has_children() && state.edition >= FAMILY_INHERITED_SINCE;
+        let inherits = existing.has_children() && state.cluster_version >= FAMILY_INHERITED_SINCE;
         family = inherits.then(|| state.family(&mut existing));
         lifecycle::remove(state, &existing, if inherits { Reach::Inherited } else { Reach::Instance })?;
     }
@@ -202,7 +202,7 @@ fn purge_instance(state: &mut State, message: &PurgeInstance) -> Loaded<()> {
     let target = instance.filter(|found| found.row.parent.as_deref() == Some(&message.parent));
     let Some(mut instance) = target else { return Ok(()) };
     // Its parent is gone, so no other purge would find it.
-    if state.edition >= TERMINATION_HASTENED_SINCE {
+    if state.cluster_version >= TERMINATION_HASTENED_SINCE {
         terminate::finish(state, &mut instance)?;
     }
     if instance.is_ended() { lifecycle::remove_for_parent(state, &instance, Reach::Children) } else { Ok(()) }

@@ -31,7 +31,7 @@ pub(super) fn apply(state: &mut State, command: &Restart) -> Loaded<Reply> {
         scheduled_start: None,
     };
     state.remember_start(&ended)?;
-    if command.recursive && state.edition >= RESET_SINCE {
+    if command.recursive && state.cluster_version >= RESET_SINCE {
         lifecycle::terminate_children(state, &mut ended, None)?;
     }
     lifecycle::remove(state, &ended, Reach::Instance)?;

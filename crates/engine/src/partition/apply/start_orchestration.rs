@@ -15,7 +15,7 @@ use crate::partition::state::instances::{Instance, NewInstance};
 use crate::rows::Loaded;
 
 pub(super) fn apply(state: &mut State, command: &StartOrchestration) -> Loaded<Reply> {
-    let Ok(id) = InstanceId::parse_in(state.edition, &command.instance) else {
+    let Ok(id) = InstanceId::parse_in(state.cluster_version, &command.instance) else {
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     };
     if let Some(existing) = state.instance(&id)? {

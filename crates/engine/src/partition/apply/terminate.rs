@@ -16,7 +16,7 @@ use crate::partition::state::status::{Ending, Status, StatusName};
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
-/// The first edition in which a suspended instance gets no final turn, which would process all its buffered events.
+/// The first cluster version in which a suspended instance gets no final turn, which would process all its buffered events.
 const HELD_STAYS_HELD_SINCE: u32 = 4;
 
 pub(super) fn apply(state: &mut State, command: &Terminate) -> Loaded<Reply> {
@@ -44,10 +44,12 @@ pub(super) fn terminate(
         }
         Status::Pending(_) | Status::Stuck(_) => end_now(state, instance, output, recursive),
         Status::Running(_) if instance.row.hold.is_some() => end_now(state, instance, output, recursive),
-        Status::Suspended(held) if held.pending.is_some() || state.edition >= HELD_STAYS_HELD_SINCE => {
+        Status::Suspended(held)
+            if held.pending.is_some() || state.cluster_version >= HELD_STAYS_HELD_SINCE =>
+        {
             end_now(state, instance, output, recursive)
         }
-        Status::Running(_) | Status::Suspended(_) => ask(state, instance, output, recursive),
+        Status::Running(_) | Status::Suspended(_) => submit(state, instance, output, recursive),
     }
 }
 
@@ -64,7 +66,12 @@ pub(super) fn end_now(
     Ok(Reply::Done)
 }
 
-fn ask(state: &mut State, instance: &mut Instance, output: Option<String>, recursive: bool) -> Loaded<Reply> {
+fn submit(
+    state: &mut State,
+    instance: &mut Instance,
+    output: Option<String>,
+    recursive: bool,
+) -> Loaded<Reply> {
     let was_suspended = instance.status().shown() == StatusName::Suspended;
     state.set_value(instance, Value::Output, output.clone())?;
     let terminated = ExecutionTerminated { input: output, recurse: recursive };

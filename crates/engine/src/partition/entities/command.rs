@@ -31,7 +31,7 @@ pub struct DeleteEntity {
     /// See [`SignalEntity::request`].
     #[prost(message, optional, tag = "2")]
     pub request: Option<RequestId>,
-    /// The caller. Unless it is empty, entries from edition 5 on record it ([`crate::partition::purges`]).
+    /// The caller. Unless it is empty, entries from cluster version 5 on record it ([`crate::partition::purges`]).
     #[prost(string, tag = "3")]
     pub caller: String,
 }
@@ -231,7 +231,7 @@ pub struct LockEntities {
 /// How a lock request, or its cancellation, gets to its next entity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 pub enum LockRoute {
-    /// Directly from the previous entity, as through edition 3. It may overtake the orchestration's earlier messages.
+    /// Directly from the previous entity, as through cluster version 3. It may overtake the orchestration's earlier messages.
     Straight = 0,
     /// From the orchestration's partition, and so ordered behind those messages.
     FromOrchestration = 1,
@@ -316,7 +316,7 @@ pub struct StartDetached {
     /// User-defined key-value tags.
     #[prost(btree_map = "string, string", tag = "8")]
     pub tags: BTreeMap<String, String>,
-    /// Whether it replaces a finished instance with this id. From edition 4 on.
+    /// Whether it replaces a finished instance with this id. From cluster version 4 on.
     #[prost(bool, tag = "9")]
     pub replaces_finished: bool,
 }

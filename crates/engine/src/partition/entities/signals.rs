@@ -1,6 +1,6 @@
 //! Finds an entity's scheduled signals. The types are also their encoding between nodes.
 //!
-//! The rows are ordered by due time only, so this scans them. It costs writes nothing and covers data of any edition.
+//! The rows are ordered by due time only, so this scans them. It costs writes nothing and covers data of any cluster version.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::partition::state::entities::scheduled::ScheduledRow;
 use crate::partition::state::keys;
 use crate::rows::{Key, KeyBuilder, Needs, Range, Transaction, WorkingSet, decode};
 
-/// First edition in which scheduled signals can be listed and an entity can be stopped.
+/// First cluster version in which scheduled signals can be listed and an entity can be stopped.
 pub const STOP_SINCE: u32 = 6;
 const PAGE_ROWS: usize = 512;
 

@@ -14,7 +14,7 @@ pub(crate) fn append_events(state: &mut State, command: &TellOfLease) -> Loaded<
     let Some(head) = state.meta.feed.as_mut().filter(|head| head.is_on()) else {
         return Ok(Reply::Unchanged);
     };
-    if head.lease != command.after && !mutants::active(mutants::LEASE_TOLD_AGAIN) {
+    if head.lease != command.after && !mutants::active(mutants::LEASE_EVENT_REPEATED) {
         return Ok(Reply::Unchanged);
     }
     head.lease = Some(command.upto);

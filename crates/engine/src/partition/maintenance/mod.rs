@@ -1,4 +1,4 @@
-//! Freezes, archive progress and lineage changes: replicated state about the partition itself. Needs edition 5.
+//! Freezes, archive progress and lineage changes: replicated state about the partition itself. Needs cluster version 5.
 //!
 //! Archive progress goes through the Raft log, so every replica knows which entries it must retain, also after a
 //! restart, and a new leader resumes the upload without asking the catalog.

@@ -16,7 +16,7 @@ use crate::rows::Loaded;
 use crate::time::Timestamp;
 use crate::{limits, mutants};
 
-/// The first edition in which an update cannot undo a concurrent update or tick.
+/// The first cluster version in which an update cannot undo a concurrent update or tick.
 const UPDATES_CHECKED_SINCE: u32 = 4;
 
 pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
@@ -31,7 +31,7 @@ pub(crate) fn put(state: &mut State, command: &PutSchedule) -> Loaded<Reply> {
         (Some(_), false) | (None, true) => {}
     }
     let before = known.clone().unwrap_or_default();
-    let is_checked = state.edition >= UPDATES_CHECKED_SINCE && !command.create;
+    let is_checked = state.cluster_version >= UPDATES_CHECKED_SINCE && !command.create;
     if is_checked && command.generation.is_some_and(|expected| expected != before.generation) {
         return Ok(Reply::Refused(Refusal::ScheduleChanged));
     }
@@ -78,7 +78,7 @@ pub(crate) fn change(state: &mut State, command: &ChangeSchedule) -> Loaded<Repl
             Some(ScheduleRow { paused: Some(pause.reason.clone()), next: None, ..row })
         }
         Some(Change::Resume(resume)) if row.paused.is_some() => {
-            if state.edition >= UPDATES_CHECKED_SINCE
+            if state.cluster_version >= UPDATES_CHECKED_SINCE
                 && resume.generation.is_some_and(|read| read != generation)
             {
                 return Ok(Reply::Refused(Refusal::ScheduleChanged));

@@ -91,7 +91,7 @@ impl Search {
         }
     }
 
-    /// A filter that selects at least the matches, and that every edition understands.
+    /// A filter that selects at least the matches, and that every cluster version understands.
     pub fn superset(&self) -> InstancesFilter {
         let is_wanted = |status: &StatusName| {
             [&self.statuses, &self.stuck_statuses, &self.held_statuses]

@@ -1,6 +1,6 @@
 //! Searches the instances of a partition with a bounded scan.
 //!
-//! Search has no index of its own, so it costs writes nothing and covers data of any edition. Rows bypass the
+//! Search has no index of its own, so it costs writes nothing and covers data of any cluster version. Rows bypass the
 //! working set, which a scan would flush, and most are rejected before they are decoded.
 
 mod filter;
@@ -23,9 +23,9 @@ use crate::format;
 use crate::id::InstanceId;
 use crate::rows::{Corrupt, Key, KeyBuilder, Range};
 
-/// The first edition whose nodes answer a search query.
+/// The first cluster version whose nodes answer a search query.
 pub const SEARCH_SINCE: u32 = 5;
-/// The first edition whose nodes know [`Search::roots`].
+/// The first cluster version whose nodes know [`Search::roots`].
 pub const ROOTS_SINCE: u32 = 6;
 /// Work in one query, during which the partition applies nothing. A scanned row or a KiB counts as 1.
 const WORK_MAX: usize = 16_384;

@@ -41,8 +41,8 @@ pub(crate) struct State<'a> {
     pub(crate) meta: Cached<MetaRow>,
     pub(crate) id: LogId,
     pub(crate) at: Timestamp,
-    /// See [`crate::partition::command::Entry::edition`].
-    pub(crate) edition: u32,
+    /// See [`crate::partition::command::Entry::cluster_version`].
+    pub(crate) cluster_version: u32,
     effects: Effects,
     sends: BTreeMap<PartitionId, u64>,
     ordinal: u32,
@@ -60,7 +60,7 @@ impl<'a> State<'a> {
             meta,
             id,
             at,
-            edition: 0,
+            cluster_version: 0,
             effects: Effects::none(),
             sends: BTreeMap::new(),
             ordinal: 0,
@@ -78,8 +78,10 @@ impl<'a> State<'a> {
         let mut rest = items.into_iter();
         let Err(mut missing) = rest.try_for_each(|item| act(self, item)) else { return Ok(()) };
         for item in rest {
-            let mut alone =
-                Self { edition: self.edition, ..Self::begin(self.tx.before(), self.id, self.at)? };
+            let mut alone = Self {
+                cluster_version: self.cluster_version,
+                ..Self::begin(self.tx.before(), self.id, self.at)?
+            };
             missing.and(act(&mut alone, item).err().unwrap_or_default());
         }
         Err(missing.distinct())

@@ -21,7 +21,7 @@ const CLEARED_MAX: usize = 64;
 /// How far past the window the oldest reply may be before cleanup starts, so that deletions are batched.
 const CLEARING_SLACK: Duration = Duration::from_secs(60);
 
-/// The first edition in which replies are stored with their request's fingerprint.
+/// The first cluster version in which replies are stored with their request's fingerprint.
 const FINGERPRINTS_SINCE: u32 = 4;
 
 /// The stored reply.
@@ -83,7 +83,7 @@ impl State<'_> {
         let oldest = self.meta.requests_since.map_or(since, |oldest| since.min(oldest.into()));
         self.meta.requests_since = Some(oldest.into());
         let age = RequestAgeRow { request: request.clone(), at: since.into() };
-        let fingerprint = fingerprint.filter(|_| self.edition >= FINGERPRINTS_SINCE);
+        let fingerprint = fingerprint.filter(|_| self.cluster_version >= FINGERPRINTS_SINCE);
         self.tx.put(key, &RequestRow { fingerprint, ..RequestRow::from_reply(reply) })?;
         self.tx.insert(keys::request_age(since, request), &age);
         Ok(())

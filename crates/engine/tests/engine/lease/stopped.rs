@@ -23,16 +23,16 @@ impl Hub {
     fn mid_move() -> Self {
         let mut hub = Self { catalog: Catalog::default(), partitions: Vec::new() };
         for site in ["west", "east", "south"] {
-            hub.ask(&format!("register {site} join={site} site={site}"));
+            hub.submit(&format!("register {site} join={site} site={site}"));
         }
-        hub.ask(&format!("create-hub orders partitions={PARTITIONS} owner=west"));
+        hub.submit(&format!("create-hub orders partitions={PARTITIONS} owner=west"));
         hub.partitions.resize_with(PARTITIONS as usize, || Machine::new(Memory::Keeps));
         hub.raise(PARTITIONS as usize, (1, "west"));
-        hub.ask("move-lease 1 version=1 to=east cause=hand-over op=o1");
+        hub.submit("move-lease 1 version=1 to=east cause=hand-over op=o1");
         hub
     }
 
-    fn ask(&mut self, line: &str) -> Reply {
+    fn submit(&mut self, line: &str) -> Reply {
         self.catalog.apply(Line::of(line).command())
     }
 
@@ -58,13 +58,13 @@ impl Hub {
     fn advance_move(&mut self) {
         let moving = self.lease().moving.unwrap();
         self.raise(PARTITIONS as usize, (moving.epoch, &moving.to));
-        let granted = self.ask(&format!("grant-lease 1 epoch={} to={}", moving.epoch, moving.to));
+        let granted = self.submit(&format!("grant-lease 1 epoch={} to={}", moving.epoch, moving.to));
         assert!(matches!(granted, Reply::Lease(_)), "{granted:?}");
     }
 
     fn owners(&mut self) -> Vec<(u64, String)> {
         let owner = |machine: &mut Machine| {
-            let meta = machine.ask(view::meta);
+            let meta = machine.submit(view::meta);
             (meta.epoch.lease.0, meta.owner)
         };
         self.partitions.iter_mut().map(owner).collect()
@@ -84,12 +84,12 @@ fn a_move_interrupted_after_any_number_of_partitions_ends_with_one_owner() {
         let expected = |at| if at < raised { (2, "east".to_owned()) } else { (1, "west".to_owned()) };
         assert_eq!(hub.owners(), (0..8).map(expected).collect::<Vec<_>>(), "each has one owner meanwhile");
         if !then.is_empty() {
-            assert!(matches!(hub.ask(then), Reply::Lease(_)), "{then}");
+            assert!(matches!(hub.submit(then), Reply::Lease(_)), "{then}");
         }
         hub.advance_move();
         // The original controller wakes up and continues where it stopped.
         hub.raise(PARTITIONS as usize, (2, "east"));
-        hub.ask("grant-lease 1 epoch=2 to=east");
+        hub.submit("grant-lease 1 epoch=2 to=east");
         let lease = hub.lease();
         assert_eq!((lease.owner.as_str(), lease.moving.is_none()), (owner, true), "{raised} raised, {then}");
         assert_eq!(hub.owners(), vec![(lease.epoch, owner.to_owned()); 8], "{raised} raised, {then}");

@@ -130,7 +130,7 @@ fn raise(epoch: u64, (site, app): (&str, &str)) -> Command {
 }
 
 fn owned(machine: &mut support::Machine) -> Owned {
-    let meta = machine.ask(view::meta);
+    let meta = machine.submit(view::meta);
     (meta.epoch.lease.0, (meta.owner, meta.app))
 }
 
@@ -162,7 +162,7 @@ impl Machines {
     }
 
     /// Sends a command to the catalog. Any resulting move gets a controller.
-    fn ask(
+    fn submit(
         &mut self,
         world: &World,
         name: String,
@@ -190,7 +190,7 @@ impl Machines {
     fn begin(&mut self, world: &World, cause: LeaseCause, (site, app): (&str, &str)) -> Option<World> {
         let highest = world.partitions.iter().map(|partition| self.partitions.see(*partition).0).max();
         let epoch_known = highest.filter(|_| cause == LeaseCause::Renewed).unwrap_or(0);
-        self.ask(world, format!("{cause:?} {site} {app} {epoch_known}"), |version| {
+        self.submit(world, format!("{cause:?} {site} {app} {epoch_known}"), |version| {
             catalog::Command::MoveLease(MoveLease {
                 hub: HUB,
                 version,
@@ -224,7 +224,7 @@ impl Machines {
 
     fn grant(&mut self, world: &World, ordered: &Ordered) -> Option<World> {
         let Ordered { epoch, to: (to, app), .. } = ordered.clone();
-        self.ask(world, format!("grant {epoch} {to} {app}"), |_| {
+        self.submit(world, format!("grant {epoch} {to} {app}"), |_| {
             catalog::Command::GrantLease(GrantLease { hub: HUB, epoch, to, app, ..GrantLease::default() })
         })
     }
@@ -374,9 +374,9 @@ impl Machines {
 
     fn answer_of(&self, lease: u64) -> Command {
         let mut machine = self.partitions.machines[0].0.clone();
-        let epoch = engine::id::Epoch { term: machine.id.term, ..machine.ask(view::meta).epoch };
+        let epoch = engine::id::Epoch { term: machine.id.term, ..machine.submit(view::meta).epoch };
         let (instance, at) = (engine::id::InstanceId::parse("a").unwrap(), machine.at);
-        let turn = machine.ask(|rows| view::turn(rows, &instance, epoch, at, usize::MAX)).unwrap();
+        let turn = machine.submit(|rows| view::turn(rows, &instance, epoch, at, usize::MAX)).unwrap();
         Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
             instance: "a".to_owned(),
             execution: turn.execution.to_string(),

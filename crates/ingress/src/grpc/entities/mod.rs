@@ -47,7 +47,7 @@ pub(super) async fn signal(
             kind: Some(EventKind::EntityOperationSignaled(signaled)),
         }),
     });
-    match call.ask(entity.as_instance(), command).await? {
+    match call.submit(entity.as_instance(), command).await? {
         Reply::Done | Reply::Unchanged => Ok(proto::SignalEntityResponse {}),
         Reply::Refused(refusal) => Err(status::refusal(refusal, entity.as_str())),
         other @ (Reply::Started { .. } | Reply::Purged { .. }) => Err(status::unexpected(&other)),
@@ -141,14 +141,14 @@ async fn release_if_orphaned(call: &Call, hub: &Hub, lock: &LockedEntity) -> Res
     }
     let entity = call.entity(lock.entity.as_str())?;
     let release = ReleaseLock { entity: entity.as_str().to_owned(), request: None, section: section.clone() };
-    let reply = hub.ask(entity.as_instance(), Command::ReleaseLock(release)).await;
+    let reply = hub.submit(entity.as_instance(), Command::ReleaseLock(release)).await;
     Ok(matches!(reply.map_err(|error| status::unavailable(&error))?, Reply::Done))
 }
 
 /// Removes an entity's state. Returns 1 if it had any, otherwise 0.
 pub(super) async fn delete(hub: &Hub, entity: EntityId, caller: String) -> Result<u32, Status> {
     let delete = DeleteEntity { entity: entity.as_str().to_owned(), request: None, caller };
-    let reply = hub.ask(entity.as_instance(), Command::DeleteEntity(delete)).await;
+    let reply = hub.submit(entity.as_instance(), Command::DeleteEntity(delete)).await;
     match reply.map_err(|error| status::unavailable(&error))? {
         Reply::Purged { count } => Ok(count),
         Reply::Refused(refusal) => Err(status::refusal(refusal, entity.as_str())),

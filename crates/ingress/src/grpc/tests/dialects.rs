@@ -352,7 +352,7 @@ async fn a_rewound_instance_hands_its_workers_the_safe_events_only() {
     let hub = bench.node.hub("default").await.expect("the hub");
     let id = engine::id::InstanceId::parse("a").expect("an id");
     let rewind = Rewind { instance: "a".into(), ..Rewind::default() };
-    hub.ask(&id, Command::Rewind(rewind)).await.expect("an answer");
+    hub.submit(&id, Command::Rewind(rewind)).await.expect("an answer");
     let (turn, token) = worker.turn().await;
     use proto::history_event::EventType;
     let kinds: Vec<bool> = turn

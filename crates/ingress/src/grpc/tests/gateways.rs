@@ -202,7 +202,7 @@ async fn response_whose_large_payload_is_lost_causes_redelivery() {
     assert_eq!(payloads::take_out(&mut command, payloads::PayloadThresholds::default()).len(), 1);
     let answered = Some(Answered { dispatch: hub.dispatch(), token: &token });
     let route = hub.route(token.partition).expect("a partition");
-    let reply = route.ask(hub.admission(), messages::Request::Partition(command), answered).await;
+    let reply = route.submit(hub.admission(), messages::Request::Partition(command), answered).await;
     assert!(matches!(reply, Ok(Outcome::Partition(Reply::Refused(Refusal::PayloadMissing)))), "{reply:?}");
     let (_, token) = two.again(worker.activity()).await;
     worker.answer_activity(&token, "1").await.expect("accepted");

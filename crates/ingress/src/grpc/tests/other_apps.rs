@@ -40,8 +40,8 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
 
     let refused = come(&bench, "laptop").await.err().expect("the hub is another app's");
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    let told = r#"task hub "default" is owned by shop, but this worker belongs to laptop"#;
-    assert_eq!(refused.message(), told);
+    let reported = r#"task hub "default" is owned by shop, but this worker belongs to laptop"#;
+    assert_eq!(refused.message(), reported);
     let code = refused.metadata().get("outlast-code").expect("a code");
     assert_eq!(code, codes::WORKER_OF_ANOTHER_APP.id);
     assert!(come(&bench, "").await.is_err(), "a worker without an app is rejected too");
@@ -55,9 +55,9 @@ async fn a_worker_of_another_app_is_refused_and_both_are_named() {
     own.answer(&token, vec![done("\"out\"")]).await.expect("accepted");
     // The earlier worker now holds no items, so it is disconnected with the reason.
     let ended = tokio::time::timeout(Duration::from_secs(60), unnamed.items.message()).await.expect("soon");
-    let told = ended.expect_err("it is no longer admitted");
-    assert_eq!(told.code(), Code::FailedPrecondition);
-    assert_eq!(told.message(), r#"task hub "default" is owned by shop, but this worker names no app"#);
+    let reported = ended.expect_err("it is no longer admitted");
+    assert_eq!(reported.code(), Code::FailedPrecondition);
+    assert_eq!(reported.message(), r#"task hub "default" is owned by shop, but this worker names no app"#);
     assert_eq!(bench.wait("a").await.output.as_deref(), Some("\"out\""));
 
     let policy = LeasePolicy { other_apps: OtherApps::StandBy.into(), ..lease.policy };

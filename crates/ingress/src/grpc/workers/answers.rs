@@ -117,7 +117,7 @@ pub(in crate::grpc) async fn complete_turn(
 ) -> Result<proto::CompleteTaskResponse, Status> {
     let hub = call.hub().await?;
     tokenless::put_token_back(&hub, &mut answer);
-    let can_hold = call.shared.node.gateway().agreed().edition() >= HOLDING_SINCE;
+    let can_hold = call.shared.node.gateway().agreed().cluster_version() >= HOLDING_SINCE;
     let is_inferred = go::find_in_turn(&hub, &call.peer.latest, &mut answer, can_hold);
     let sender = if is_inferred { Sender::Unproven(&call) } else { Sender::Unary(&call) };
     match settle_turn(&call.shared, &hub, sender, answer).await {
@@ -176,7 +176,7 @@ pub(super) fn check_turn(
     }
     let mut answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
     turn::carry_over_own_events(&mut answer.actions, token.instance.as_str(), started_at.into());
-    let cluster_version = shared.node.gateway().agreed().edition();
+    let cluster_version = shared.node.gateway().agreed().cluster_version();
     if answer.version.is_some() && cluster_version < PATCHES_SINCE {
         return Err(give_up(
             hub,

@@ -66,7 +66,8 @@ pub(super) async fn settle(
         return Ok(());
     }
     let outcome = kept(answer, shared.node.id_reuse_policy(hub));
-    match outcome.and_then(|outcome| check_targets(shared.node.gateway().agreed().edition(), outcome)) {
+    match outcome.and_then(|outcome| check_targets(shared.node.gateway().agreed().cluster_version(), outcome))
+    {
         Ok(outcome) => match undeliverable::check_batch(hub, &token, &outcome).await {
             Ok(()) => upload_payloads(hub, &token, outcome).await,
             Err(failure) => fail(hub, &token, failure).await,

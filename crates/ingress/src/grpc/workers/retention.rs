@@ -201,7 +201,8 @@ impl Attachment {
         let before = Signs { rejected_results: self.terms.before.rejected_results, ..signs };
         self.terms = Terms { end, idle: self.now().saturating_sub(self.sent_at), before, ..self.terms };
         let node = &self.shared.node;
-        let is_supported = !node.is_one_of_several() || node.gateway().agreed().edition() >= RETENTION_SINCE;
+        let is_supported =
+            !node.is_one_of_several() || node.gateway().agreed().cluster_version() >= RETENTION_SINCE;
         if is_supported
             && !self.terms.wait_max(signs).is_zero()
             && self.items.running() > 0

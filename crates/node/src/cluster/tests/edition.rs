@@ -1,6 +1,6 @@
 //! Tests of the cluster version recorded in a data directory. `cargo xtask upgrade` covers mixed binaries.
 
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use platform::fault::SimDisk;
 use runtime::observe::codes;
 use runtime::observe::metrics::Metrics;
@@ -18,7 +18,7 @@ fn format_of(disk: &SimDisk) -> String {
 }
 
 fn noted() -> String {
-    format!("outlast node log 1, edition {EDITION}\n")
+    format!("outlast node log 1, edition {CLUSTER_VERSION}\n")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -28,19 +28,19 @@ async fn cluster_version_is_persisted_with_its_first_frame_and_not_before() {
     let receive = |agreed| {
         let kind = Some(Kind::CatalogMoved(CatalogMoved::default()));
         FrameHandler::on_frame(&**node.gateway(), NodeId(1), Frame { kind, agreed });
-        (node.gateway().agreed().edition(), format_of(&disk))
+        (node.gateway().agreed().cluster_version(), format_of(&disk))
     };
     assert_eq!(receive(3), (3, NONE_NOTED.to_owned()), "it can still go back");
     disk.fail_writes(1_000);
-    assert_eq!(receive(EDITION), (3, NONE_NOTED.to_owned()), "a version is persisted before use");
+    assert_eq!(receive(CLUSTER_VERSION), (3, NONE_NOTED.to_owned()), "a version is persisted before use");
     disk.fail_writes(0);
     let again = async {
-        while receive(EDITION).0 < EDITION {
+        while receive(CLUSTER_VERSION).0 < CLUSTER_VERSION {
             tokio::task::yield_now().await;
         }
     };
     tokio::time::timeout(TIMEOUT, again).await.expect("it is tried again");
-    assert_eq!(receive(EDITION), (EDITION, noted()));
+    assert_eq!(receive(CLUSTER_VERSION), (CLUSTER_VERSION, noted()));
     // The fault may have hit its WAL too.
     drop(node.stop().await);
 }
@@ -50,7 +50,7 @@ async fn node_without_a_reconciler_learns_and_persists_the_cluster_version_from_
     let (net, disk) = (Net::new(), SimDisk::new(2));
     let first = start(&net, 1, SimDisk::new(1)).await;
     let mut watch = first.node.catalog().watch();
-    let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == EDITION);
+    let raised = watch.wait_for(|layout| layout.cluster_settings.cluster_version() == CLUSTER_VERSION);
     drop(tokio::time::timeout(TIMEOUT, raised).await.expect("it is raised"));
     let second = open(&net, (2, "none"), &disk).await;
     net.join(NodeId(2), Arc::clone(second.gateway()));
@@ -61,7 +61,11 @@ async fn node_without_a_reconciler_learns_and_persists_the_cluster_version_from_
     drop(second);
 
     let again = open(&net, (2, "none"), &disk).await;
-    assert_eq!(again.gateway().agreed().edition(), EDITION, "it may send in that cluster version");
+    assert_eq!(
+        again.gateway().agreed().cluster_version(),
+        CLUSTER_VERSION,
+        "it may send in that cluster version"
+    );
     again.stop().await.expect("an orderly stop");
     first.end(&net).await;
     net.cable.unplug();
@@ -84,10 +88,11 @@ async fn standalone_node_persists_its_cluster_version_at_startup_and_rejects_a_l
     node.stop().await.expect("an orderly stop");
     drop(node);
 
-    storage::log::note_edition(&disk, Path::new("/data/log"), EDITION + 1).expect("it can be written");
+    storage::log::persist_cluster_version(&disk, Path::new("/data/log"), CLUSTER_VERSION + 1)
+        .expect("it can be written");
     let before = disk.counters().writes;
     let refused = alone().await.expect_err("it does not support that cluster version");
     assert_eq!(refused.code(), &codes::FORMAT_UNKNOWN);
-    assert!(refused.to_string().contains(&format!("cluster version {}", EDITION + 1)), "{refused}");
+    assert!(refused.to_string().contains(&format!("cluster version {}", CLUSTER_VERSION + 1)), "{refused}");
     assert_eq!(disk.counters().writes, before, "nothing was changed");
 }

@@ -51,7 +51,7 @@ async fn begin_large(hub: &Hub, number: usize) -> Result<Reply, Unavailable> {
         input: Some("x".repeat(60_000)),
         ..StartOrchestration::default()
     };
-    hub.ask(&instance(&start.instance), Command::StartOrchestration(start)).await
+    hub.submit(&instance(&start.instance), Command::StartOrchestration(start)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -143,7 +143,8 @@ async fn hub_creation_succeeds_once_if_the_catalog_leader_dies_before_replying()
     let leader = members.remove(leads.expect("one of them has just answered"));
     let node = &members[0].node;
     let mut watch = node.catalog().watch();
-    let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
+    let raised =
+        watch.wait_for(|layout| layout.cluster_settings.cluster_version() == catalog::CLUSTER_VERSION);
     drop(tokio::time::timeout(TIMEOUT, raised).await.expect("all know request ids"));
     net.cable.swallow_outcomes(true);
     let dies = async {

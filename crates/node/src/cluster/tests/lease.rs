@@ -190,7 +190,7 @@ async fn failback_checks_even_the_last_of_many_open_instances() {
     };
     for (ids, name) in [(ids('a', 4_096), "order"), (ids('z', 1), "rare")] {
         for some in ids.chunks(64) {
-            let started = some.iter().map(|id| hub.ask(id, later(id, name)));
+            let started = some.iter().map(|id| hub.submit(id, later(id, name)));
             futures_util::future::try_join_all(started).await.expect("a leader takes them");
         }
     }

@@ -63,7 +63,7 @@ async fn cluster_grows_from_one_node_and_survives_losing_it() {
         name: "paid".to_owned(),
         ..RaiseEvent::default()
     });
-    assert_eq!(hub.ask(&instance("order-21"), event).await.expect("a leader takes it"), Reply::Done);
+    assert_eq!(hub.submit(&instance("order-21"), event).await.expect("a leader takes it"), Reply::Done);
     drop((hub, there));
     for member in [first, second, third] {
         member.end(&net).await;
@@ -368,9 +368,10 @@ async fn cluster_version_rises_on_all_nodes_once_the_last_one_connects() {
     let second = first.with_another(&net, 2).await;
     for member in [&first, &second] {
         let mut watch = member.node.catalog().watch();
-        let raised = watch.wait_for(|layout| layout.cluster_settings.edition() == catalog::EDITION);
+        let raised =
+            watch.wait_for(|layout| layout.cluster_settings.cluster_version() == catalog::CLUSTER_VERSION);
         drop(tokio::time::timeout(TIMEOUT, raised).await.expect("both know it"));
-        assert_eq!(member.node.gateway().agreed().edition(), catalog::EDITION);
+        assert_eq!(member.node.gateway().agreed().cluster_version(), catalog::CLUSTER_VERSION);
     }
     for member in [first, second] {
         member.end(&net).await;

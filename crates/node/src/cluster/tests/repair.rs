@@ -208,7 +208,10 @@ async fn first_node_restored_to_its_standalone_state_is_not_followed() {
             .is_err(),
         "it would be lost"
     );
-    assert!(Access::default().ask(&second.node).await.is_err(), "revoked credentials would be valid again");
+    assert!(
+        Access::default().submit(&second.node).await.is_err(),
+        "revoked credentials would be valid again"
+    );
     first.end(&net).await;
     second.end(&net).await;
     net.cable.unplug();
@@ -367,7 +370,7 @@ pub(super) async fn begin_large(hub: &Hub, numbers: std::ops::Range<u32>) {
     for id in numbers.map(|number| format!("order-{number}")) {
         let input = Some(id.repeat(50_000));
         let start = StartOrchestration { instance: id.clone(), input, ..StartOrchestration::default() };
-        hub.ask(&instance(&id), Command::StartOrchestration(start)).await.expect("a leader takes it");
+        hub.submit(&instance(&id), Command::StartOrchestration(start)).await.expect("a leader takes it");
     }
 }
 
@@ -490,10 +493,10 @@ async fn leader_that_cannot_read_its_snapshot_steps_down_and_is_replaced() {
     let hub = first.hub().await;
     let (order, input) = (instance("order-1"), Some(INPUT.repeat(20_000)));
     let begun = StartOrchestration { instance: "order-1".to_owned(), input, ..StartOrchestration::default() };
-    hub.ask(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
+    hub.submit(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
     // A terminated instance has no work left, so no leader reads it.
     let ended = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
-    hub.ask(&order, Command::Terminate(ended)).await.expect("a leader takes it");
+    hub.submit(&order, Command::Terminate(ended)).await.expect("a leader takes it");
     // Pin the leader against balancing. During a transfer it would still appear to be here, and another replica would
     // send the snapshot.
     let group = (hub.id(), order.partition(2));
@@ -526,9 +529,9 @@ async fn first_with_cold_rows(net: &Net) -> Member {
     let first = start(net, 1, platform::fault::SimDisk::new(1)).await;
     let (hub, order, input) = (first.hub().await, instance("order-1"), Some(COLD.repeat(20_000)));
     let begun = StartOrchestration { instance: "order-1".to_owned(), input, ..StartOrchestration::default() };
-    hub.ask(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
+    hub.submit(&order, Command::StartOrchestration(begun)).await.expect("a leader takes it");
     let ended = Terminate { instance: "order-1".to_owned(), ..Terminate::default() };
-    hub.ask(&order, Command::Terminate(ended)).await.expect("a leader takes it");
+    hub.submit(&order, Command::Terminate(ended)).await.expect("a leader takes it");
     first
 }
 

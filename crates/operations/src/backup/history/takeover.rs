@@ -69,7 +69,7 @@ impl BackupService {
                 continue;
             }
             origin.supersedes = true;
-            if self.node.catalog().has_edition(TAKEOVER_SINCE).await? {
+            if self.node.catalog().has_cluster_version(TAKEOVER_SINCE).await? {
                 let of_cluster = of_cluster
                     || replaced
                         .and_then(|it| it.origin.as_ref())

@@ -117,6 +117,6 @@ pub(super) async fn announce(
     }
     let report =
         ReportBackup { reporter: u32::try_from(record).unwrap_or(u32::MAX), what: what.into(), cause };
-    let reply = Box::pin(hub.ask_partition(PartitionId(0), Command::ReportBackup(report)));
+    let reply = Box::pin(hub.submit_to_partition(PartitionId(0), Command::ReportBackup(report)));
     tokio::time::timeout(ANNOUNCE_WAIT, reply).await.is_ok_and(|reply| reply.is_ok())
 }

@@ -22,7 +22,7 @@ use super::stager::{Task, best_cut};
 use super::{Link, observed, refused, report};
 use crate::admin::check_lock;
 use crate::backup::report::millis;
-use crate::backup::{BackupService, Location, require_edition};
+use crate::backup::{BackupService, Location, require_cluster_version};
 
 const TIMEOUT_SECONDS: u32 = 30;
 const TIMEOUT_SECONDS_MAX: u32 = 3_600;
@@ -100,7 +100,7 @@ impl BackupService {
         by: &'a str,
     ) -> BoxFuture<'a, Result<HubLink, OperationError>> {
         Box::pin(async move {
-            require_edition(&self.node).await?;
+            require_cluster_version(&self.node).await?;
             if !is_hub_name(hub) {
                 return Err(HubError::InvalidName(hub.to_owned()).into());
             }

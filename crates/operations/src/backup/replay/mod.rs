@@ -30,7 +30,7 @@ pub(crate) use self::scan::instance_or_entity;
 use self::scan::{Found, Scan, Tally};
 pub(super) use self::scan::{client_request, for_each_applied};
 use self::submit::{Spool, submit_pending};
-use super::{BackupService, Selector, off_runtime, require_edition};
+use super::{BackupService, Selector, off_runtime, require_cluster_version};
 
 /// Positions that an audit event names.
 const AUDITED_MAX: usize = 100;
@@ -56,7 +56,7 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> BoxFuture<'_, Result<ReplayReceipt, OperationError>> {
         Box::pin(async move {
-            require_edition(&self.node).await?;
+            require_cluster_version(&self.node).await?;
             let Replay { selector, options, by, .. } = &request;
             let (target, hub) = self.node.current_hub(options.into.as_ref().unwrap_or(&selector.hub)).await?;
             if !options.dry_run {

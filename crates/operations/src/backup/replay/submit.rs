@@ -86,7 +86,7 @@ async fn submit(hub: &Hub, found: &Found, spool: &mut Spool) -> Result<Reply, Op
     {
         start.reuse = None;
     }
-    Ok(hub.ask_now(&found.id, command).await?)
+    Ok(hub.submit_now(&found.id, command).await?)
 }
 
 fn explain(refusal: Refusal) -> String {

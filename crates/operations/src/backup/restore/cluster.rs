@@ -13,7 +13,7 @@ use runtime::observe::codes;
 
 use super::source_cluster::SourceCluster;
 use super::{Purpose, RestorePlan, Target};
-use crate::backup::{BackupService, HubHistory, Location, require_edition};
+use crate::backup::{BackupService, HubHistory, Location, require_cluster_version};
 
 /// The arguments of a cluster restore.
 #[derive(Debug, Clone)]
@@ -53,7 +53,7 @@ impl BackupService {
         &self,
         request: &ClusterRequest,
     ) -> Result<ClusterPlan, OperationError> {
-        require_edition(&self.node).await?;
+        require_cluster_version(&self.node).await?;
         let url = request.from.parse::<Location>()?.url().to_owned();
         let (jobs, existing) =
             (self.node.catalog().backups().await?.restores, self.node.catalog().hubs().await?);

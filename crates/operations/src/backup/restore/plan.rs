@@ -13,7 +13,7 @@ use node::catalog::layout::{Layout, ReplicasWanted};
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use crate::backup::{BackupService, JobHost, RestorePoint, publish, require_edition};
+use crate::backup::{BackupService, JobHost, RestorePoint, publish, require_cluster_version};
 
 /// Added to the lineage of a source whose catalog cannot be asked, since it may have started later lineages.
 pub(in crate::backup) const LINEAGE_LEAP: u64 = 16;
@@ -58,7 +58,7 @@ impl BackupService {
         requested: Option<Timestamp>,
         purpose: Purpose,
     ) -> Result<RestorePlan, OperationError> {
-        require_edition(&self.node).await?;
+        require_cluster_version(&self.node).await?;
         let (Target::New(name) | Target::Replace(name)) = target;
         let (layout, backups) = (self.node.layout().await?, self.node.catalog().backups().await?);
         if let Some(job) = backups.restores.iter().find(|job| job.is_running() && job.hub.name == *name) {
@@ -127,7 +127,7 @@ impl BackupService {
         // Trying another time during a rehearsal must not turn it into a takeover.
         let replaces_rehearsal = replaced.and_then(|it| it.origin.as_ref()).is_some_and(|it| it.rehearsal);
         if purpose == Purpose::Rehearsal || replaces_rehearsal {
-            if !self.node.catalog().has_edition(TAKEOVER_SINCE).await? {
+            if !self.node.catalog().has_cluster_version(TAKEOVER_SINCE).await? {
                 return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
             }
             if let Some(old) = replaced.filter(|it| it.backup.url == plan.point.url && !replaces_rehearsal)

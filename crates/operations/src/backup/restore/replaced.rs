@@ -107,7 +107,8 @@ impl JobHost {
         }
         let outage = self.outage(&view, &self.node.layout().await?).await?;
         let available = hub.partition_ids().filter(|it| !outage.partitions.contains(it));
-        let requests: Vec<_> = available.map(|it| hub.ask_partition(it, operation.clone().into())).collect();
+        let requests: Vec<_> =
+            available.map(|it| hub.submit_to_partition(it, operation.clone().into())).collect();
         join_all(requests).await.into_iter().try_for_each(|reply| reply.map(drop))?;
         Ok((view, outage))
     }

@@ -137,7 +137,7 @@ impl Restores {
         }
         let recorded = cause.map(|it| OperationError::Coded(code, it).record()).unwrap_or_default();
         let (has_changed, update) = (recorded != job.error, job.update(RestoreStep::Pause(recorded)));
-        if has_changed && node.catalog().has_edition(update.since()).await? {
+        if has_changed && node.catalog().has_cluster_version(update.since()).await? {
             node.catalog().commit_step(update.into(), None).await?;
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use archive::frame;
 use archive::objects::{Head, LogEntry, Manifest, Page, Segment, Tally};
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Entry, StartOrchestration};
 use engine::time::Timestamp;
@@ -40,7 +40,7 @@ pub(super) fn read(root: &Path) -> Result<Objects> {
 }
 
 fn seal(path: String, object: &impl Message) -> (String, Bytes) {
-    let bytes = frame::seal(&path, EDITION, &object.encode_to_vec());
+    let bytes = frame::seal(&path, CLUSTER_VERSION, &object.encode_to_vec());
     (path, bytes)
 }
 
@@ -73,7 +73,9 @@ pub(super) fn extend(
             let start = StartOrchestration { instance, execution, name, ..StartOrchestration::default() };
             let command = Some(Command::StartOrchestration(start));
             entry.data =
-                Entry { at: at.plus(SEGMENT_TIME).into(), edition: EDITION, command }.encode_to_vec().into();
+                Entry { at: at.plus(SEGMENT_TIME).into(), cluster_version: CLUSTER_VERSION, command }
+                    .encode_to_vec()
+                    .into();
         }
         let depends = vec![0; options.partitions as usize];
         let segment =

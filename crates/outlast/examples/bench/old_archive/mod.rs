@@ -42,7 +42,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         let source = start(vec![("OUTLAST_HUBS__PARTITIONS".to_owned(), options.partitions.to_string())])?;
         lists::fill(&source, instances).await?;
         let backup = Backup::create(&source)?;
-        let point = source.ask(&["backup", "create", "default"])?;
+        let point = source.run_json(&["backup", "create", "default"])?;
         drop(source);
         let (mut objects, now) = (aging::read(&backup.0)?, jiff::Timestamp::now());
         let now = Timestamp::new(now.as_second(), now.subsec_nanosecond());
@@ -84,7 +84,7 @@ fn start(settings: Vec<(String, String)>) -> Result<Server> {
 fn measure(store: &SlowStore, name: &str, command: &str) -> Result<Duration> {
     let server = start(store.settings())?;
     let (empty, began) = (server.used()?.resident_bytes, Instant::now());
-    server.ask(&Vec::from_iter(command.split(' ')))?;
+    server.run_json(&Vec::from_iter(command.split(' ')))?;
     let (time, extra) = (began.elapsed(), server.peak_bytes()?.saturating_sub(empty) >> 20);
     drop(server);
     println!(

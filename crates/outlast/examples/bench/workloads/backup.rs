@@ -19,8 +19,8 @@ pub(crate) struct Backup(pub(crate) PathBuf);
 impl Backup {
     pub(crate) fn create(server: &Server) -> anyhow::Result<Self> {
         let backup = Self(fresh_directory());
-        server.ask(&["backup", "enable", "default", "--to", &backup.url()])?;
-        server.ask(&["backup", "create", "default"])?;
+        server.run_json(&["backup", "enable", "default", "--to", &backup.url()])?;
+        server.run_json(&["backup", "create", "default"])?;
         Ok(backup)
     }
 
@@ -32,7 +32,7 @@ impl Backup {
     fn restore(&self) -> anyhow::Result<(Duration, u64)> {
         let server = Server::start()?;
         let (empty, began) = (server.used()?.resident_bytes, Instant::now());
-        server.ask(&[
+        server.run_json(&[
             "hub",
             "restore",
             "default",
@@ -70,14 +70,14 @@ pub(crate) async fn overhead() -> anyhow::Result<String> {
         let load = tokio::spawn(async move { hello::sequences(&client, SEQUENCES).await });
         while !load.is_finished() {
             // Both are asked, so that sampling costs them the same.
-            plain.ask(&["backup", "status", "default"])?;
-            let status = archiving.ask(&["backup", "status", "default"])?;
+            plain.run_json(&["backup", "status", "default"])?;
+            let status = archiving.run_json(&["backup", "status", "default"])?;
             rpo_ms = status["hubs"][0]["rpo_ms"].as_u64().context("the RPO is known")?.max(rpo_ms);
             tokio::time::sleep(SAMPLE_EVERY).await;
         }
         load.await??;
     }
-    archiving.ask(&["backup", "create", "default"])?;
+    archiving.run_json(&["backup", "create", "default"])?;
     let ratio = (archiving.used()?.cpu - before[1]).div_duration_f64(plain.used()?.cpu - before[0]);
     anyhow::ensure!(archiving.counter("outlast_backup_gaps_total")? == 0, "the backup has a gap");
     Ok(format!("server CPU {ratio:.3} times that without backup · highest RPO {rpo_ms} ms"))
@@ -86,7 +86,7 @@ pub(crate) async fn overhead() -> anyhow::Result<String> {
 /// Restores a snapshot of the rows that a replica rebuild has just transferred.
 pub(crate) async fn against_rebuild() -> anyhow::Result<String> {
     let nodes = crate::cluster::start(1)?;
-    nodes[0].ask(&["partition", "move-leader", "default", "0", "--to", "n2"])?;
+    nodes[0].run_json(&["partition", "move-leader", "default", "0", "--to", "n2"])?;
     replace::fill(&Client::new(&nodes[0].grpc)?, 150_000, 1_000).await?;
     let backup = Backup::create(&nodes[0])?;
     let (megabytes, rebuilt) = replace::rebuild(&nodes).await?;

@@ -82,7 +82,7 @@ async fn moves(nodes: &[Server]) -> anyhow::Result<Duration> {
         let name = format!("n{}", (leader(nodes, 0)? + 1) % nodes.len() + 1);
         let calls = tokio::spawn(slowest_of(client.clone(), 500));
         let words = ["partition", "move-leader", "default", "0", "--to", &name];
-        tokio::task::block_in_place(|| nodes[0].ask(&words))?;
+        tokio::task::block_in_place(|| nodes[0].run_json(&words))?;
         slowest = slowest.max(calls.await??);
     }
     Ok(slowest)

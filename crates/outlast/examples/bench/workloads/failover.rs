@@ -43,7 +43,7 @@ fn busiest(nodes: &[Server]) -> anyhow::Result<usize> {
 /// Waits until the catalog also has three voters. Nodes soon stop serving without it.
 fn can_lose_one(node: &Server) -> anyhow::Result<()> {
     until(|| {
-        let hubs = node.ask(&["cluster", "plan"])?["hubs"].as_array().cloned().unwrap_or_default();
+        let hubs = node.run_json(&["cluster", "plan"])?["hubs"].as_array().cloned().unwrap_or_default();
         Ok((!hubs.is_empty() && hubs.iter().all(|hub| hub["losses"].as_u64() > Some(1))).then_some(()))
     })
 }

@@ -19,11 +19,11 @@ pub(crate) async fn run() -> anyhow::Result<String> {
         let (owner, standby) = (Server::start()?, Server::start()?);
         lists::fill(&owner, instances.max(1)).await?;
         let backup = Backup::create(&owner)?;
-        standby.ask(&["link", "create", "default", "--from", &backup.url()])?;
+        standby.run_json(&["link", "create", "default", "--from", &backup.url()])?;
         if instances == 0 {
             figures.push(lag(&owner, &standby).await?);
         }
-        let pause = standby.ask(&["link", "switchover", "default"])?["pause_ms"].clone();
+        let pause = standby.run_json(&["link", "switchover", "default"])?["pause_ms"].clone();
         figures.push(match instances {
             0 => format!("switchover pause after that load {pause} ms"),
             _ => format!("at {instances} instances {pause} ms"),

@@ -35,11 +35,11 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     outlast(&["cluster", "recover", "apply", "--data", &data, "--plan", &plan, "--yes"])?;
     let applied = began.elapsed();
     survivor.restart()?;
-    survivor.ask(&["recovery", "decide", "default", "keep", "--yes"])?;
-    survivor.ask(&["instance", "start", "quick", "--id", "after"])?;
+    survivor.run_json(&["recovery", "decide", "default", "keep", "--yes"])?;
+    survivor.run_json(&["instance", "start", "quick", "--id", "after"])?;
     let written = began.elapsed();
     anyhow::ensure!(
-        survivor.ask(&["instance", "show", "quick-0000000"])?["status"] == "completed",
+        survivor.run_json(&["instance", "show", "quick-0000000"])?["status"] == "completed",
         "data is lost"
     );
     Ok(format!(

@@ -46,7 +46,7 @@ pub(super) async fn fill(client: &Client, values: usize, value_bytes: usize) -> 
 /// Rebuilds the third node's replica.
 pub(super) async fn rebuild(nodes: &[Server]) -> Moved {
     let before = nodes[2].counter(COPIED)?;
-    nodes[0].ask(&["partition", "rebuild", "default", "0", "--on", "n3", "--yes"])?;
+    nodes[0].run_json(&["partition", "rebuild", "default", "0", "--on", "n3", "--yes"])?;
     arrival(nodes, 2, before).await
 }
 
@@ -54,8 +54,8 @@ pub(super) async fn rebuild(nodes: &[Server]) -> Moved {
 async fn exchange(nodes: &[Server], from: usize, to: usize) -> Moved {
     let before = nodes[to].counter(COPIED)?;
     // This order avoids moves that only rebalance.
-    nodes[0].ask(&["node", "drain", &format!("n{}", from + 1), "--force"])?;
-    nodes[0].ask(&["node", "resume", &format!("n{}", to + 1)])?;
+    nodes[0].run_json(&["node", "drain", &format!("n{}", from + 1), "--force"])?;
+    nodes[0].run_json(&["node", "resume", &format!("n{}", to + 1)])?;
     arrival(nodes, to, before).await
 }
 
@@ -116,7 +116,7 @@ async fn slowest_during<T>(client: &Client, other: impl Future<Output = T>) -> a
 pub(crate) async fn run(values: usize, value_bytes: usize) -> anyhow::Result<String> {
     let nodes = start(1)?;
     // The first node takes the calls, the second leads, and the third is replaced.
-    nodes[0].ask(&["partition", "move-leader", "default", "0", "--to", "n2"])?;
+    nodes[0].run_json(&["partition", "move-leader", "default", "0", "--to", "n2"])?;
     measure(&nodes[0], (values, value_bytes), rebuild(&nodes), rebuild(&nodes)).await
 }
 
@@ -124,7 +124,7 @@ pub(crate) async fn run(values: usize, value_bytes: usize) -> anyhow::Result<Str
 pub(crate) async fn run_node(values: usize, value_bytes: usize) -> anyhow::Result<String> {
     let mut nodes = start(PARTITIONS)?;
     nodes.push(join(&nodes[0], "n4")?);
-    nodes[0].ask(&["node", "drain", "n4"])?;
+    nodes[0].run_json(&["node", "drain", "n4"])?;
     until(&nodes[0], "n4 is empty", |all| all.iter().all(|one| !is_on(one, 3) && has_settled(one))).await?;
     let back = async {
         // Let the third node delete its old replicas first.

@@ -44,10 +44,10 @@ fn another_node_finishes_the_restore_of_a_lost_founder() {
     let unblock = block_reads(page);
     let command = format!("hub restore orders --from {} --as orders --no-preview --yes", file_url(&store));
     let waiting = cluster.nodes[2].server().outlast(&words(&command));
-    cluster.ask_until(0, &words("backup restores"), |listed| listed["restores"][0].is_object());
+    cluster.poll_json(0, &words("backup restores"), |listed| listed["restores"][0].is_object());
     drop(waiting);
     cluster.kill(2);
     unblock();
-    cluster.ask_until(0, &words("backup restores"), |listed| listed["restores"][0]["state"] == "done");
+    cluster.poll_json(0, &words("backup restores"), |listed| listed["restores"][0]["state"] == "done");
     assert_eq!(instances(cluster.nodes[0].server(), "orders"), ["first"]);
 }

@@ -25,10 +25,10 @@ fn a_damaged_object_fails_the_restore_which_changes_nothing() {
     assert!(field(&run(&server, "hub list")["hubs"], "name").iter().all(|name| !name.contains("replaced")));
 
     // The restore has marked the page, so the leader reports it and takes a new snapshot.
-    server.ask_until(&["status"], |status| status["warnings"].to_string().contains("OL-6015"));
+    server.poll_json(&["status"], |status| status["warnings"].to_string().contains("OL-6015"));
     create(&server, "orders");
     assert_eq!(run(&server, "backup verify orders")["instances"], 2);
-    server.ask_until(&["status"], |status| !status["warnings"].to_string().contains("OL-6015"));
+    server.poll_json(&["status"], |status| !status["warnings"].to_string().contains("OL-6015"));
     assert!(run(&server, "backup list orders")["archives"][0]["problem"].to_string().contains(name(page)));
 }
 
@@ -40,7 +40,7 @@ fn a_store_that_loses_objects_is_reported_and_healed() {
     let segment = objects(&store, "log").pop().unwrap();
     create(&server, "orders");
     std::fs::remove_file(&segment).unwrap();
-    server.ask_until(&words("backup status orders"), |it| it["hubs"][0].to_string().contains(name(&segment)));
+    server.poll_json(&words("backup status orders"), |it| it["hubs"][0].to_string().contains(name(&segment)));
     create(&server, "orders");
     let archive = &run(&server, "backup list orders")["archives"][0];
     assert_eq!(
@@ -60,7 +60,7 @@ fn a_store_that_loses_objects_is_reported_and_healed() {
     for folder in ["archives", "data"] {
         std::fs::rename(store.join(folder), scratch.join(folder).with_extension("lost")).unwrap();
     }
-    server.ask_until(&words("backup create orders"), |it| it["at"].is_string());
+    server.poll_json(&words("backup create orders"), |it| it["at"].is_string());
     server.kill();
     assert_eq!(directory::restored(&store), ["first", "second"]);
 }
@@ -68,7 +68,7 @@ fn a_store_that_loses_objects_is_reported_and_healed() {
 #[test]
 fn backups_are_verified_automatically() {
     let backed_up = BackedUp::start(1, settings([("OUTLAST_BACKUP__VERIFY_INTERVAL", "1s".to_owned())]));
-    backed_up.server.ask_until(&words("backup status orders"), |status| {
+    backed_up.server.poll_json(&words("backup status orders"), |status| {
         let verification = &status["hubs"][0]["verification"];
         verification.is_object() && verification["error"].is_null()
     });

@@ -14,7 +14,7 @@ pub(super) fn key_file(file: &Path, digit: &str) -> (&'static str, String) {
 
 fn key_id(server: &Server) -> String {
     let status =
-        server.ask_until(&words("backup status orders"), |it| it["hubs"][0]["encryption_key"].is_string());
+        server.poll_json(&words("backup status orders"), |it| it["hubs"][0]["encryption_key"].is_string());
     status["hubs"][0]["encryption_key"].as_str().expect("a text").to_owned()
 }
 

@@ -40,7 +40,7 @@ impl SharedStore {
 }
 
 fn wait_until_ready(server: &Server, role: &str) -> Value {
-    server.ask_until(&words("link status orders"), |link| link["role"] == role && link["state"] == "ready")
+    server.poll_json(&words("link status orders"), |link| link["role"] == role && link["state"] == "ready")
 }
 
 fn wait_for_probe(server: &Server, status: &str) {
@@ -48,7 +48,7 @@ fn wait_for_probe(server: &Server, status: &str) {
 }
 
 fn wait_for_event(server: &Server, kind: &str) {
-    server.ask_until(&words("--hub orders events list --limit 1000"), |list| {
+    server.poll_json(&words("--hub orders events list --limit 1000"), |list| {
         list["events"].as_array().into_iter().flatten().any(|it| it["type"] == format!("outlast.link.{kind}"))
     });
 }
@@ -109,7 +109,7 @@ fn orders_survive_switchover_failover_and_failback_and_the_receipt_equals_the_lo
 
     west.kill_and_restart();
     refused(&west, "--hub orders instance start unhandled", "OL-603");
-    let receipt = east.ask_until(&words("link receipt orders"), |receipt| receipt["complete"] == true);
+    let receipt = east.poll_json(&words("link receipt orders"), |receipt| receipt["complete"] == true);
     assert_eq!(field(&receipt["lost_requests"], "id"), Vec::from_iter(lost.clone()));
     let replayed = run(east, "link replay orders --yes");
     assert_eq!(field(&replayed["commands"], "outcome"), vec!["applied"; lost.len()]);
@@ -148,7 +148,7 @@ fn an_owner_serves_only_while_it_can_confirm_its_ownership() {
     start(&east, "orders", "second");
 
     run(&west, "link delete orders --yes");
-    east.ask_until(&words("link status"), |list| list["links"] == json!([]));
+    east.poll_json(&words("link status"), |list| list["links"] == json!([]));
     until_it_is(
         || std::fs::read_dir(store.0.join("west/standby")).map_or(0, Iterator::count),
         |files| *files == 0,

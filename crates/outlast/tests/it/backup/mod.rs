@@ -36,14 +36,14 @@ pub(crate) fn words(command: &str) -> Vec<&str> {
 
 /// Runs a command that must succeed, and returns its JSON.
 pub(crate) fn run(server: &Server, command: &str) -> Value {
-    server.ask(&words(command))
+    server.run_json(&words(command))
 }
 
 /// Runs and confirms the `remedy` of a receipt's entry, split into words by a shell.
 pub(crate) fn run_remedy(server: &Server, entry: &Value) -> Value {
     let line = format!("printf '%s\\n' {} --yes", entry["remedy"].as_str().expect("a remedy"));
     let split = Program::start(Command::new("sh").args(["-c", &line])).succeeded();
-    server.ask(&Vec::from_iter(split.lines().skip(1)))
+    server.run_json(&Vec::from_iter(split.lines().skip(1)))
 }
 
 /// Runs a command that must fail with an error code, and returns its output.
@@ -83,7 +83,7 @@ pub(crate) fn instances(server: &Server, hub: &str) -> Vec<String> {
 }
 
 fn wait_for_problem(server: &Server, code: &Value) {
-    server.ask_until(&words("backup status orders"), |it| {
+    server.poll_json(&words("backup status orders"), |it| {
         it["hubs"][0].is_object() && it["hubs"][0]["problem"]["code"] == *code
     });
 }

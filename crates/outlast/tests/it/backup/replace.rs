@@ -41,7 +41,7 @@ fn a_restore_resumes_after_a_kill_and_a_cancelled_one_changes_nothing() {
         let command =
             server.outlast(&words(&format!("hub restore orders --at {first} --replace --no-preview --yes")));
         let status =
-            server.ask_until(&words("backup status orders"), |it| it["hubs"][0]["freezes"][0].is_string());
+            server.poll_json(&words("backup status orders"), |it| it["hubs"][0]["freezes"][0].is_string());
         (command, status["hubs"][0]["freezes"][0].as_str().expect("a reason").replace("restore-", ""))
     };
     let (mut cancelled, id) = begin(&server);

@@ -186,7 +186,7 @@ fn a_restore_pauses_for_its_store_and_lets_others_pass() {
     let page = &objects(&store, "pages")[0];
     let unblock = block_reads(page);
     let waiting = server.outlast(&words("hub restore orders --as copy --no-preview --yes"));
-    server.ask_until(&words("backup restores"), |it| {
+    server.poll_json(&words("backup restores"), |it| {
         it["restores"][0]["progress"]["total_bytes"].as_u64() > Some(0)
     });
     run(&server, "hub create other --partitions 1");
@@ -194,7 +194,7 @@ fn a_restore_pauses_for_its_store_and_lets_others_pass() {
     create(&server, "other");
     run(&server, "hub restore other --as passed --yes");
     let wait_for_pause = |server: &Server, cause: &str| {
-        server.ask_until(&words("backup restores"), |it| {
+        server.poll_json(&words("backup restores"), |it| {
             let job = &it["restores"][0];
             job["state"] == "staging" && job["error"]["detail"].as_str().is_some_and(|it| it.contains(cause))
         });

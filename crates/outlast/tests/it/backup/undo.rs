@@ -11,7 +11,7 @@ fn orders(server: &Server, command: &str) -> Value {
 }
 
 fn wait_for_counter(server: &Server, value: u32) {
-    server.ask_until(&words("--hub orders entity show @counter@a"), |it| {
+    server.poll_json(&words("--hub orders entity show @counter@a"), |it| {
         it["state"] == value && it["backlog"] == 0
     });
 }
@@ -21,7 +21,7 @@ fn a_purged_instance_returns_as_it_ended_or_as_it_was_earlier() {
     let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
     let _worker = worker(&server);
     orders(&server, "instance start order --id a");
-    server.ask_until(&words("--hub orders instance show a"), |it| it["custom_status"] == "waiting");
+    server.poll_json(&words("--hub orders instance show a"), |it| it["custom_status"] == "waiting");
     let waiting = create(&server, "orders");
     orders(&server, r#"instance raise a paid --data "cash""#);
     let original = orders(&server, "instance wait a");
@@ -106,7 +106,7 @@ fn replay_resubmits_the_requests_that_a_restore_rolled_back() {
     std::fs::write(&note, json!("x".repeat(700_000)).to_string()).unwrap();
     server.outlast(&words("--hub orders instance raise a paid")).failed_with(4);
     orders(&server, "instance start order --id a");
-    server.ask(
+    server.run_json(
         &[words("--hub orders instance raise a paid --data"), vec![&format!("@{}", note.display())]].concat(),
     );
     orders(&server, "entity signal @counter@a add --data 5");
@@ -140,7 +140,7 @@ fn a_backup_problem_is_one_event_for_the_hub() {
     let BackedUp { server, store, scratch, .. } =
         BackedUp::start(4, settings([("OUTLAST_EVENTS__HUBS", "orders".to_owned())]));
     let wait_for_events = |expected: &str| {
-        server.ask_until(&words("--hub orders events list"), |list| {
+        server.poll_json(&words("--hub orders events list"), |list| {
             let events = list["events"].as_array().into_iter().flatten();
             events.filter_map(|it| it["type"].as_str()?.strip_prefix("outlast.backup.")).eq(words(expected))
         })

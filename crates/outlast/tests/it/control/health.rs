@@ -30,8 +30,9 @@ fn any_node_reports_watchdogs_lost_nodes_and_quorum_loss() {
     becomes(&cluster, "cluster", "ok", "");
     run("health report node/n3 warning worn --source smart --property disk");
     becomes(&cluster, "node/n3", "warning", "worn");
-    cluster.ask_expecting_exit(0, &words("health show --warning-is-error"), NOT_PASSED);
-    let is_named_by = |node| cluster.ask(node, &["status"]).to_string().contains("reported for n3 (disk)");
+    cluster.run_expecting_exit(0, &words("health show --warning-is-error"), NOT_PASSED);
+    let is_named_by =
+        |node| cluster.run_json(node, &["status"]).to_string().contains("reported for n3 (disk)");
     assert!(!is_named_by(0), "a warning is no error");
     run("health report node/n3 error gone --source smart --property disk");
     until(|| is_named_by(0).then_some(()).ok_or_else(|| "the status does not name n3".to_owned()));
@@ -41,7 +42,7 @@ fn any_node_reports_watchdogs_lost_nodes_and_quorum_loss() {
     run("health withdraw node/n3 --source smart --property disk");
     becomes(&cluster, "cluster", "ok", "");
     let forged =
-        cluster.ask_expecting_exit(0, &words("health report cluster ok --source outlast --property x"), 1);
+        cluster.run_expecting_exit(0, &words("health report cluster ok --source outlast --property x"), 1);
     assert!(forged.contains("OL-2089"), "{forged}");
 
     cluster.kill(2);
@@ -50,7 +51,7 @@ fn any_node_reports_watchdogs_lost_nodes_and_quorum_loss() {
     cluster.kill(1);
     becomes(&cluster, "hub/default/0", "error", "no quorum");
     becomes(&cluster, "catalog", "error", "health reports cannot be read");
-    cluster.ask_expecting_exit(
+    cluster.run_expecting_exit(
         0,
         &words("health show --unhealthy-nodes 100 --unhealthy-hubs 100"),
         NOT_PASSED,

@@ -6,26 +6,26 @@ use crate::cluster::Cluster;
 fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
     let mut cluster = Cluster::of_three_with(&[]);
     let resolve = ["partition", "resolve", "default", "order-7"];
-    cluster.ask(0, &["instance", "start", "order", "--id", "order-7"]);
-    let partition = cluster.ask(0, &["instance", "show", "order-7"])["partition"].clone();
+    cluster.run_json(0, &["instance", "start", "order", "--id", "order-7"]);
+    let partition = cluster.run_json(0, &["instance", "show", "order-7"])["partition"].clone();
     cluster.move_leader(&partition.to_string(), "n3");
-    let audited = cluster.ask(0, &["audit", "list"]);
+    let audited = cluster.run_json(0, &["audit", "list"]);
     let verbs: Vec<_> =
         audited["deeds"].as_array().expect("a list").iter().map(|audit_event| &audit_event["verb"]).collect();
     assert!(verbs.windows(2).any(|pair| pair == ["move-leader", "leader-moved"]), "{verbs:?}");
-    let found = cluster.ask_until(0, &resolve, |found| found["partitions"][0]["leader"] == 3);
+    let found = cluster.poll_json(0, &resolve, |found| found["partitions"][0]["leader"] == 3);
     assert_eq!(found["partitions"][0]["partition"], partition);
 
     cluster.kill(2);
     let complaint = [&resolve[..], &["--not-at", "n3"]].concat();
     cluster
-        .ask_until(0, &complaint, |found| matches!(found["partitions"][0]["leader"].as_u64(), Some(1 | 2)));
+        .poll_json(0, &complaint, |found| matches!(found["partitions"][0]["leader"].as_u64(), Some(1 | 2)));
 
     cluster.kill(1);
-    let last = cluster.ask_until(0, &complaint, |found| found["partitions"][0]["leader"].is_null());
+    let last = cluster.poll_json(0, &complaint, |found| found["partitions"][0]["leader"].is_null());
     assert_eq!(last["partitions"][0]["replicas"], found["partitions"][0]["replicas"]);
     assert_eq!(
-        cluster.ask(0, &resolve)["as_of"],
+        cluster.run_json(0, &resolve)["as_of"],
         last["as_of"],
         "it is no newer than the last catalog contact"
     );
@@ -35,9 +35,9 @@ fn a_name_is_resolved_after_its_leader_died_and_without_the_catalog() {
 fn audit_log_shows_names_for_hubs_and_nodes_stored_by_id() {
     let cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
-    cluster.ask(0, &["partition", "rebuild", "default", "0", "--on", "n2", "--yes"]);
-    cluster.ask(0, &["node", "drain", "n3", "--force"]);
-    let audited = cluster.ask(0, &["audit", "list"]);
+    cluster.run_json(0, &["partition", "rebuild", "default", "0", "--on", "n2", "--yes"]);
+    cluster.run_json(0, &["node", "drain", "n3", "--force"]);
+    let audited = cluster.run_json(0, &["audit", "list"]);
     let audit_events = audited["deeds"].as_array().expect("a list");
     for (on, name) in [("2/0", "default/0"), ("3", "n3")] {
         assert!(
@@ -45,5 +45,5 @@ fn audit_log_shows_names_for_hubs_and_nodes_stored_by_id() {
             "{audited}"
         );
     }
-    cluster.ask(0, &["audit", "verify"]);
+    cluster.run_json(0, &["audit", "verify"]);
 }

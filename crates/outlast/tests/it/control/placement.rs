@@ -20,7 +20,7 @@ fn is_on<const N: usize>(cluster: &Cluster, nodes: [u64; N], leader: u64) {
             |node: &u64| replicas.iter().any(|it| it["node"] == *node && voters.contains(&it["replica"]));
         voters.len() == nodes.len() && nodes.iter().all(votes_on) && partition["leader"] == leader
     };
-    cluster.ask_until(0, &["partition", "list", "default"], |listed| {
+    cluster.poll_json(0, &["partition", "list", "default"], |listed| {
         listed["partitions"].as_array().is_some_and(|all| all.iter().all(is_placed))
     });
 }
@@ -34,33 +34,33 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
         &[(DOMAIN, "/us/a")],
     ]);
     cluster.is_at_rest();
-    let ask = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
+    let run_json = |line: &str| cluster.run_json(0, &line.split(' ').collect::<Vec<_>>());
     let is_refused = |line: &str, why: &str| {
-        let output = cluster.ask_expecting_exit(0, &line.split(' ').collect::<Vec<_>>(), 1);
+        let output = cluster.run_expecting_exit(0, &line.split(' ').collect::<Vec<_>>(), 1);
         assert!(output.contains(why), "{output}");
     };
-    assert_eq!(ask("node show n1")["labels"]["disk"], "nvme");
+    assert_eq!(run_json("node show n1")["labels"]["disk"], "nvme");
     is_refused("hub create default --invalid-domain /usa", "no node is in /usa");
     is_refused("hub create default --required-domain /us", r#""n1" is outside the required domains"#);
     is_refused("hub create default --replicas 5 --replicas-min 5", "cannot be placed");
-    let output = cluster.ask_expecting_exit(0, &["hub", "create", "default", "--replicas-min", "4"], 2);
+    let output = cluster.run_expecting_exit(0, &["hub", "create", "default", "--replicas-min", "4"], 2);
     assert!(output.contains("must be 1 to its 3 replicas"), "{output}");
-    ask("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
+    run_json("hub create default --partitions 2 --required-domain /eu --preferred-leader-domain /eu/b");
     is_on(&cluster, [1, 2, 3], 2);
     // Until the leader has reported its voters, the command fails for another reason.
     let add = ["partition", "add-replica", "default", "0", "--on", "n4", "--instead-of", "n3"];
     until_it_is(
-        || cluster.ask_expecting_exit(0, &add, 1),
+        || cluster.run_expecting_exit(0, &add, 1),
         |output| output.contains("n4 is outside the required"),
     );
 
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     let elsewhere = "hub place default --invalid-domain /eu/b --preferred-leader-domain /us";
-    ask("node capacity n4 --replicas 0");
+    run_json("node capacity n4 --replicas 0");
     is_refused(elsewhere, r#""n2" is in an invalid domain, "n4" is full"#);
-    ask("node capacity n4 --unlimited");
-    ask(elsewhere);
+    run_json("node capacity n4 --unlimited");
+    run_json(elsewhere);
     is_on(&cluster, [1, 3, 4], 4);
     shop.close();
 }
@@ -69,10 +69,10 @@ fn a_hub_follows_its_placement_policy_while_orders_finish_once() {
 fn replica_count_grows_and_shrinks_while_orders_finish_once() {
     let cluster = Cluster::of_each(&[&[(DOMAIN, "/eu/a")], &[(DOMAIN, "/eu/b")], &[(DOMAIN, "/eu/c")]]);
     cluster.is_at_rest();
-    let ask = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
+    let run_json = |line: &str| cluster.run_json(0, &line.split(' ').collect::<Vec<_>>());
     let why_not =
-        |line: &str, exit| cluster.ask_expecting_exit(0, &line.split(' ').collect::<Vec<_>>(), exit);
-    ask("hub create default --partitions 2 --replicas 1 --preferred-leader-domain /eu/b");
+        |line: &str, exit| cluster.run_expecting_exit(0, &line.split(' ').collect::<Vec<_>>(), exit);
+    run_json("hub create default --partitions 2 --replicas 1 --preferred-leader-domain /eu/b");
     let mut shop = Shop::open(&cluster, (0, 0));
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     // Two concurrent changes must not undo each other.
@@ -84,7 +84,7 @@ fn replica_count_grows_and_shrinks_while_orders_finish_once() {
     for change in [["--replicas", "3"], ["--survive", "zone"]].map(begin) {
         change.succeeded();
     }
-    let grown = ask("hub show default");
+    let grown = run_json("hub show default");
     assert!(grown["replicas"] == 3 && grown["survive"] == "zone", "{grown}");
     is_on(&cluster, [1, 2, 3], 2);
 
@@ -96,11 +96,12 @@ fn replica_count_grows_and_shrinks_while_orders_finish_once() {
     let scratch = Scratch::new();
     let file = scratch.join("cluster.toml");
     std::fs::write(&file, "[hubs.default]\nreplicas = 1\n").expect("it is written");
-    let plan =
-        || cluster.ask(0, &["cluster", "apply", file.to_str().expect("a UTF-8 path")])["changes"].clone();
+    let plan = || {
+        cluster.run_json(0, &["cluster", "apply", file.to_str().expect("a UTF-8 path")])["changes"].clone()
+    };
     let changes = plan();
     assert!(changes[0]["verb"] == "set-replication" && changes[0]["danger"].is_string(), "{changes}");
-    ask("hub replicate default --replicas 1 --force");
+    run_json("hub replicate default --replicas 1 --force");
     is_on(&cluster, [2], 2);
     assert_eq!(plan().as_array().map(Vec::len), Some(0));
     std::fs::write(&file, "[hubs.new]\npartitions = 1\nreplicas = 9\nmode = 'speculative'\n")
@@ -110,7 +111,7 @@ fn replica_count_grows_and_shrinks_while_orders_finish_once() {
     std::fs::write(&file, "[hubs.new]\nmode = 'quick'\n").expect("it is written");
     assert!(why_not(&format!("cluster apply {}", file.display()), 2).contains("line 2"));
     // Replicas of the catalog and of another hub.
-    let has = ask("node show n3")["replicas"].as_u64().expect("a count");
+    let has = run_json("node show n3")["replicas"].as_u64().expect("a count");
     for (beside, shortfall) in [
         (format!("nodes.n3.capacity.replicas = {}", has + 2), None),
         (format!("nodes.n3.capacity.replicas = {}", has + 1), Some("partition 1 has only 2 eligible nodes")),
@@ -134,11 +135,11 @@ fn plan_creates_hubs_within_the_capacity_left_by_its_other_changes() {
         let text = format!("{hubs}[nodes.n3]\ncapacity = {{ replicas = {replicas} }}\n");
         std::fs::write(&file, text).expect("it is written");
     };
-    let listed = cluster.ask_until(0, &["node", "show", "n3"], |node| node["replicas"] != 0);
+    let listed = cluster.poll_json(0, &["node", "show", "n3"], |node| node["replicas"] != 0);
     let has = u32::try_from(listed["replicas"].as_u64().expect("a count")).expect("a few");
     wanted(has + 7);
-    let output = cluster.ask_expecting_exit(0, &apply, 1);
+    let output = cluster.run_expecting_exit(0, &apply, 1);
     assert!(output.contains(r#""n3" is full"#), "{output}");
     wanted(has + 8);
-    assert_eq!(cluster.ask(0, &apply)["changes"].as_array().map(Vec::len), Some(3));
+    assert_eq!(cluster.run_json(0, &apply)["changes"].as_array().map(Vec::len), Some(3));
 }

@@ -13,12 +13,12 @@ use crate::until::until_it_is;
 fn with_an_order() -> Cluster {
     let cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
-    cluster.ask(0, &["instance", "start", "order", "--id", "before"]);
+    cluster.run_json(0, &["instance", "start", "order", "--id", "before"]);
     cluster
 }
 
 fn has_the_order(cluster: &Cluster, node: usize) {
-    cluster.ask_until(node, &["instance", "show", "before"], |shown| shown["id"] == "before");
+    cluster.poll_json(node, &["instance", "show", "before"], |shown| shown["id"] == "before");
 }
 
 fn on_disk(data: &Path, arguments: &[&str]) -> Program {

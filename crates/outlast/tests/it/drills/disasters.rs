@@ -71,7 +71,7 @@ fn every_drill_passes_on_three_nodes_and_a_planted_loss_fails() {
         drill(server, &scratch, &format!("switchover --standby {} {store}", second.http()), 0)["lost"],
         0
     );
-    second.ask_until(&words("hub list"), |it| it["hubs"] == json!([]));
+    second.poll_json(&words("hub list"), |it| it["hubs"] == json!([]));
     let hub = run(&second, "drill show 1")["hub"].as_str().unwrap().to_owned();
     // This node creates other hubs on first use.
     second.outlast(&["instance", "start", "late", "--hub", &hub]).failed_with(4);
@@ -102,7 +102,7 @@ fn kill_the_client_during_its_fault(server: &Server) {
     client
         .wait_for("the fault", |line| (line.contains("(fault ") || line.contains("has ended")).then_some(()));
     client.kill();
-    assert_eq!(server.ask_until(&words("drill show 10"), |it| it["cleaned_up"] == true)["state"], "aborted");
+    assert_eq!(server.poll_json(&words("drill show 10"), |it| it["cleaned_up"] == true)["state"], "aborted");
     assert_eq!(run(server, "fault list")["faults"], json!([]));
     assert!(!run(server, "hub list").to_string().contains("drill-"));
 }

@@ -35,13 +35,13 @@ fn restart_processes(cluster: &Cluster) {
     let (server, victim) = (cluster.nodes[0].server(), cluster.nodes[2].server());
     run(server, "service create idle --instances 1 --wait -- sleep 600");
     let pid = |it: &serde_json::Value| it["instances"][0]["pid"].as_u64();
-    let before = pid(&server.ask_until(&words("service show idle"), |it| pid(it).is_some()));
+    let before = pid(&server.poll_json(&words("service show idle"), |it| pid(it).is_some()));
     run(server, "fault start restart-service --service idle");
-    server.ask_until(&words("service show idle"), |it| pid(it).is_some() && pid(it) != before);
+    server.poll_json(&words("service show idle"), |it| pid(it).is_some() && pid(it) != before);
 
     let before = victim.status()["started_at"].clone();
     run(server, "fault start restart-node --node n3");
-    victim.ask_until(&["status"], |it| it["ready"] == true && it["started_at"] != before);
+    victim.poll_json(&["status"], |it| it["ready"] == true && it["started_at"] != before);
 }
 
 fn pause_and_move_replicas(server: &Server) {
@@ -52,7 +52,7 @@ fn pause_and_move_replicas(server: &Server) {
     assert_eq!(says(server, "drill run app-loss", "is active"), Some(REFUSED));
     run(server, "fault stop --all");
     let moved = run(server, "fault start move-leader --for 10m");
-    server.ask_until(&words("partition list default"), |it| {
+    server.poll_json(&words("partition list default"), |it| {
         moved["target"] == format!("default to n{}", it["partitions"][0]["leader"])
     });
     run(server, "fault start quorum-loss --for 10m");
@@ -72,7 +72,7 @@ fn cut_links(server: &Server) {
     );
     run(server, &format!("fault stop {}", listed["faults"][0]["id"]));
     run(server, "fault start cut-links --node n1 --for 1s");
-    server.ask_until(&words("fault list"), |it| it["partial"] == false && it["faults"] == json!([]));
+    server.poll_json(&words("fault list"), |it| it["partial"] == false && it["faults"] == json!([]));
 }
 
 fn lose_data(server: &Server, scratch: &Scratch) {

@@ -44,7 +44,7 @@ fn operators_use_the_explorer_before_and_after_the_loss_of_quorum() {
     ]);
     let scratch = Scratch::new();
     let address = add_tls_listener(&mut cluster, &scratch.join("tls"));
-    let run = |line: &str| cluster.ask(0, &line.split(' ').collect::<Vec<_>>());
+    let run = |line: &str| cluster.run_json(0, &line.split(' ').collect::<Vec<_>>());
     run("hub create default --partitions 2");
     run("hub create fragile --partitions 1 --replicas 1");
     cluster.has_leaders();

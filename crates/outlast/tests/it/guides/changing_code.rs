@@ -10,10 +10,10 @@ fn a_bad_release_is_rolled_back_and_a_step_is_reset() {
     Reader::new().follow("docs/guides/changing-code.md", |reader| {
         let show = ["instance", "show", "order-1", "--hub", "shop"];
         reader.section("Run the example");
-        reader.server(DEV).ask_until(&show, |it| it["custom_status"] == "declined");
+        reader.server(DEV).poll_json(&show, |it| it["custom_status"] == "declined");
         reader.stop_workers();
         reader.section("Deploy a bad release");
-        reader.server(DEV).ask_until(&show, |it| it["waiting_for"]["kind"] == "held");
+        reader.server(DEV).poll_json(&show, |it| it["waiting_for"]["kind"] == "held");
         reader.stop_workers();
         reader.section("Roll back");
         assert_eq!(output(reader.server(DEV), "shop", "order-1"), json!(["declined", "mailed by release 1"]));

@@ -11,7 +11,7 @@ fn the_readme_program_completes() {
     reader.save_files("README.md");
     reader.run("outlast dev");
     reader.run("python hello.py");
-    let list = reader.server(DEV).ask(&["instance", "list", "--values"]);
+    let list = reader.server(DEV).run_json(&["instance", "list", "--values"]);
     assert_eq!(list["instances"][0]["output"], json!(["hello you", "hello me"]));
 }
 
@@ -21,7 +21,7 @@ fn the_first_orchestration_survives_a_crash() {
         reader.section("Start a server");
         reader.section("Start a worker");
         reader.section("Start an instance");
-        reader.server(DEV).ask_until(&["instance", "history", "greet-1"], |history| {
+        reader.server(DEV).poll_json(&["instance", "history", "greet-1"], |history| {
             items(&history["events"]).iter().any(|event| event["kind"] == "TaskCompleted")
         });
         reader.kill(DEV);

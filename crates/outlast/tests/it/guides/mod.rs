@@ -20,21 +20,21 @@ fn items(list: &Value) -> &[Value] {
 
 /// Waits until three nodes respond, no replica is moving, and every hub survives the loss of a node.
 fn wait_until_redundant(server: &Server) {
-    server.ask_until(&["node", "list"], |list| {
+    server.poll_json(&["node", "list"], |list| {
         items(&list["nodes"]).iter().filter(|node| node["silent_since"].is_null()).count() == 3
     });
-    server.ask_until(&["cluster", "plan"], |plan| {
+    server.poll_json(&["cluster", "plan"], |plan| {
         let survives = items(&plan["hubs"]).iter().all(|hub| hub["losses"].as_u64() > Some(1));
         survives && plan["moves"].as_array().is_some_and(Vec::is_empty)
     });
 }
 
 fn wait_for_owner(server: &Server, site: &str) {
-    server.ask_until(&["lease", "show", "orders"], |lease| lease["owner"] == site);
+    server.poll_json(&["lease", "show", "orders"], |lease| lease["owner"] == site);
 }
 
 /// The instance's output, once it has completed.
 fn output(server: &Server, hub: &str, id: &str) -> Value {
-    server.ask_until(&["instance", "show", id, "--hub", hub], |it| it["status"] == "completed")["output"]
+    server.poll_json(&["instance", "show", id, "--hub", hub], |it| it["status"] == "completed")["output"]
         .take()
 }

@@ -21,7 +21,7 @@ fn set_up(reader: &mut Reader) {
     reader.section("Create the task hub");
     wait_until_redundant(reader.server("west"));
     wait_for_owner(reader.server("west"), "west");
-    let list = reader.server("west").ask(&["partition", "list", "orders"]);
+    let list = reader.server("west").run_json(&["partition", "list", "orders"]);
     let replicas = items(&list["partitions"]).iter().flat_map(|partition| items(&partition["replicas"]));
     let witnesses: Vec<_> = replicas.filter(|it| it["witness"] == true).map(|it| &it["node_name"]).collect();
     assert_eq!(witnesses, ["third-1", "third-1"]);
@@ -49,10 +49,10 @@ fn drill(reader: &mut Reader) {
 
     signal_other_sites(reader, "STOP");
     reader.section("Isolate a site");
-    let queued = reader.server("east").ask(&["node", "queued", "list"]);
+    let queued = reader.server("east").run_json(&["node", "queued", "list"]);
     assert_eq!(items(&queued["queued"]).len(), 1, "{queued}");
     signal_other_sites(reader, "CONT");
-    reader.server("east").ask_until(&["instance", "list", "--hub", "orders"], |list| {
+    reader.server("east").poll_json(&["instance", "list", "--hub", "orders"], |list| {
         items(&list["instances"]).iter().any(|it| it["id"] == "drill-1")
     });
     reader.section("Reconnect");
@@ -67,7 +67,7 @@ fn signal_other_sites(reader: &Reader, signal: &str) {
 fn wait_until_ready(reader: &Reader, site: &str) {
     let server = reader.server("west");
     let owner_node = if site == "east" { 1 } else { 2 };
-    server.ask_until(&["partition", "list", "orders"], |list| {
+    server.poll_json(&["partition", "list", "orders"], |list| {
         items(&list["partitions"]).iter().filter(|it| it["leader"] == owner_node).count() == 2
     });
     until(|| {

@@ -80,7 +80,7 @@ fn orders_finish_once_through_one_way_partitions_and_clock_jumps() {
 
 /// Waits until a node reports a warning with this code.
 fn until_warned(cluster: &Cluster, node: usize, code: &str) {
-    cluster.ask_until(node, &["status"], |status| warns(status, code));
+    cluster.poll_json(node, &["status"], |status| warns(status, code));
 }
 
 fn first_leads(listed: &serde_json::Value) -> bool {
@@ -102,8 +102,8 @@ fn a_leader_whose_clock_is_an_hour_ahead_uses_its_peers_time() {
     until_warned(&cluster, 0, "OL-1032");
     cluster.has_leaders();
     cluster.move_leaders("n1");
-    cluster.ask(1, &["instance", "start", "unhosted", "--id", "stamped"]);
-    let stamped = cluster.ask(1, &["instance", "show", "stamped"])["created_at"].clone();
+    cluster.run_json(1, &["instance", "start", "unhosted", "--id", "stamped"]);
+    let stamped = cluster.run_json(1, &["instance", "show", "stamped"])["created_at"].clone();
     let soon = Program::start(Command::new("date").args(["-u", "-d", "+5 minutes", "+%FT%T"])).succeeded();
     assert!(stamped.as_str().is_some_and(|at| at < soon.trim()), "{stamped} is not before {soon}");
     for (killed, finished) in [(2, ORDERS / 4), (0, ORDERS / 2)] {
@@ -122,8 +122,8 @@ fn a_node_whose_clock_is_behind_runs_schedules_on_its_peers_time() {
     wires.set_clock(2, -300);
     until_warned(&cluster, 2, "OL-1032");
     cluster.move_leaders("n3");
-    cluster.ask(0, &["schedule", "create", "beat", "--orchestration", "tick", "--every", "1s"]);
-    cluster.ask_until(0, &["instance", "list", "--prefix", "beat:"], |page| page["instances"][0].is_object());
+    cluster.run_json(0, &["schedule", "create", "beat", "--orchestration", "tick", "--every", "1s"]);
+    cluster.poll_json(0, &["instance", "list", "--prefix", "beat:"], |page| page["instances"][0].is_object());
 }
 
 /// While this runs, the next sync of each thread of a node fails.
@@ -175,7 +175,7 @@ fn orders_continue_when_one_nodes_disk_is_full() {
     std::fs::remove_file(&ballast).expect("our own file can be removed");
     // With free space again, the node forms a quorum with one other.
     cluster.kill(1);
-    cluster.ask(2, &["instance", "start", "counts", "--id", "afterwards", "--input", "0"]);
+    cluster.run_json(2, &["instance", "start", "counts", "--id", "afterwards", "--input", "0"]);
     cluster.kill(0);
     Program::start(Command::new("umount").arg("--lazy").arg(&data)).succeeded();
 }

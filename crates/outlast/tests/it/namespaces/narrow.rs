@@ -20,13 +20,13 @@ fn healthy_network() -> NetworkConditions {
 #[test]
 fn burst_of_large_values_over_narrow_links_does_not_depose_another_hubs_leader() {
     let (wires, cluster) = cluster(healthy_network());
-    cluster.ask(0, &["hub", "create", "heavy", "--partitions", "16"]);
+    cluster.run_json(0, &["hub", "create", "heavy", "--partitions", "16"]);
     cluster.move_leaders("n1");
     let probes = ["a", "b", "c", "d", "e", "f", "g", "h"];
-    probes.iter().for_each(|id| drop(cluster.ask(0, &["instance", "start", "unhosted", "--id", id])));
+    probes.iter().for_each(|id| drop(cluster.run_json(0, &["instance", "start", "unhosted", "--id", id])));
     let terms = || {
         probes.map(|id| {
-            let shown = cluster.ask(0, &["instance", "show", id, "--local"]);
+            let shown = cluster.run_json(0, &["instance", "show", id, "--local"]);
             shown["as_of"]["term"].as_u64().unwrap_or_else(|| panic!("no term in {shown}"))
         })
     };
@@ -41,11 +41,11 @@ fn burst_of_large_values_over_narrow_links_does_not_depose_another_hubs_leader()
 #[test]
 fn node_with_slow_links_gives_up_leadership() {
     let (wires, cluster) = cluster(healthy_network());
-    cluster.ask_until(1, &["partition", "list", "default"], first_leads);
+    cluster.poll_json(1, &["partition", "list", "default"], first_leads);
     wires.detain(0, Duration::from_millis(300));
     let shop = Shop::open(&cluster, (1, 2));
     until_warned(&cluster, 1, "OL-5004");
-    cluster.ask_until(1, &["partition", "list", "default"], |listed| !first_leads(listed));
+    cluster.poll_json(1, &["partition", "list", "default"], |listed| !first_leads(listed));
     shop.close();
     // Its replicas must be usable again afterwards.
     wires.detain(0, Duration::ZERO);
@@ -58,7 +58,7 @@ fn nodes_relay_through_a_third_when_their_link_drops_large_packets() {
     cluster.move_leaders("n1");
     wires.limit_packets(1, 0, 1_400);
     let input = format!("{:?}", "x".repeat(3_000));
-    cluster.ask(1, &["instance", "start", "unhosted", "--input", &input]);
+    cluster.run_json(1, &["instance", "start", "unhosted", "--input", &input]);
     until_it_is(
         || cluster.nodes.iter_mut().map(Node::log).collect::<String>(),
         |logs| logs.contains("OL-5003"),

@@ -25,39 +25,39 @@ fn orders_continue_through_a_leader_whose_disk_hangs() {
     let mut shop = Shop::open(&cluster, (1, 0));
     shop.client.wait_for_lines(ORDERS / 8, "acknowledged");
     let hangs = hang_disk(cluster.nodes[0].server());
-    cluster.ask(1, &["instance", "start", "unhosted", "--id", "meanwhile"]);
+    cluster.run_json(1, &["instance", "start", "unhosted", "--id", "meanwhile"]);
     shop.close();
     until_warned(&cluster, 0, STALLED);
     until_warned(&cluster, 1, SILENT);
     drop(hangs);
-    cluster.ask_until(1, &["status"], |status| !warns(status, SILENT));
+    cluster.poll_json(1, &["status"], |status| !warns(status, SILENT));
     // The node forms a quorum with one other again.
     cluster.kill(1);
-    cluster.ask(2, &["instance", "start", "unhosted", "--id", "afterwards"]);
+    cluster.run_json(2, &["instance", "start", "unhosted", "--id", "afterwards"]);
 }
 
 #[test]
 fn node_with_a_slow_disk_gives_up_leadership() {
     let (_wires, cluster) = cluster(degraded_network());
-    cluster.ask_until(1, &["partition", "list", "default"], first_leads);
+    cluster.poll_json(1, &["partition", "list", "default"], first_leads);
     let _slow = inject(cluster.nodes[0].server(), "fdatasync", "delay_enter=600ms");
     let shop = Shop::open(&cluster, (1, 0));
     until_warned(&cluster, 1, SLOW);
     shop.close();
-    cluster.ask_until(1, &["partition", "list", "default"], |listed| !first_leads(listed));
+    cluster.poll_json(1, &["partition", "list", "default"], |listed| !first_leads(listed));
 }
 
 #[test]
 fn single_node_reports_a_hung_disk_and_recovers() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    server.ask(&["hub", "create", "default"]);
+    server.run_json(&["hub", "create", "default"]);
     let hangs = hang_disk(&server);
     let sequence = Program::start(python("scenarios.py").args([server.grpc().as_str(), "sequence"]));
-    server.ask_until(&["status"], |status| warns(status, STALLED));
+    server.poll_json(&["status"], |status| warns(status, STALLED));
     drop(hangs);
     sequence.succeeded();
-    server.ask_until(&["status"], |status| !warns(status, STALLED));
+    server.poll_json(&["status"], |status| !warns(status, STALLED));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn node_with_a_hung_disk_stops_on_request_and_loses_nothing() {
     let scratch = Scratch::new();
     let short_timeout = &[("OUTLAST_NODE__DRAIN_TIMEOUT", "1s"), ("OUTLAST_STORAGE__STALL_AFTER", "1s")];
     let mut server = Server::start_with(&scratch.join("data"), short_timeout);
-    server.ask(&["instance", "start", "unhosted", "--id", "before"]);
+    server.run_json(&["instance", "start", "unhosted", "--id", "before"]);
     let hangs = hang_disk(&server);
     server.signal("TERM");
     server.says("shutdown timed out");
@@ -73,5 +73,5 @@ fn node_with_a_hung_disk_stops_on_request_and_loses_nothing() {
     drop(hangs);
     assert_eq!(server.stop().code(), Some(1));
     server.restart();
-    assert_eq!(server.ask(&["instance", "show", "before"])["status"], "pending");
+    assert_eq!(server.run_json(&["instance", "show", "before"])["status"], "pending");
 }

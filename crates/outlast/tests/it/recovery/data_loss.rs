@@ -41,10 +41,10 @@ fn policies_recover_hubs_and_the_receipt_names_broken_relations() {
         run(server, &format!("--hub orders instance start payment --id pay{number}"));
         run(server, &format!("--hub restored instance start unhandled --id p{number}"));
     }
-    server.ask_until(&words("--hub orders instance list --custom-status locked"), |it| {
+    server.poll_json(&words("--hub orders instance list --custom-status locked"), |it| {
         items(&it["instances"]).len() == PARENTS
     });
-    server.ask_until(&words("--hub orders instance list --status completed"), |it| {
+    server.poll_json(&words("--hub orders instance list --status completed"), |it| {
         items(&it["instances"]).len() == PARENTS
     });
     cluster.kill(lost);
@@ -80,7 +80,7 @@ fn prepare(server: &Server, store: &Scratch) {
 fn recovery(server: &Server, hub: &str, is_ready: impl Fn(&Value) -> bool) -> Value {
     let find =
         |list: &Value| items(&list["recoveries"]).iter().find(|it| it["hub"] == hub && is_ready(it)).cloned();
-    find(&server.ask_until(&words("recovery list"), |list| find(list).is_some())).unwrap()
+    find(&server.poll_json(&words("recovery list"), |list| find(list).is_some())).unwrap()
 }
 
 fn is_blocked_by(text: &str) -> impl Fn(&Value) -> bool {
@@ -123,7 +123,7 @@ fn check_lost_effects(server: &Server, effects: &[Value]) {
 fn keep_and_repair(server: &Server) {
     let id = recovery(server, "orders", is_blocked_by("has not decided yet"))["id"].clone();
     let show = format!("recovery show {id}");
-    let receipt = server.ask_until(&words(&show), |it| it["broken_relations"].is_object());
+    let receipt = server.poll_json(&words(&show), |it| it["broken_relations"].is_object());
     let (relations, text) =
         (items(&receipt["broken_relations"]["relations"]), |it: &Value| it.as_str().unwrap().to_owned());
     let found = BTreeSet::from_iter(relations.iter().map(|it| (text(&it["kind"]), text(&it["instance"]))));
@@ -152,7 +152,7 @@ fn keep_and_repair(server: &Server) {
         // An earlier remedy may already have ended the instance.
         server.outlast(&remedy).ended();
     }
-    server.ask_until(&words(&show), |it| it["broken_relations"]["count"] == 0);
+    server.poll_json(&words(&show), |it| it["broken_relations"]["count"] == 0);
 }
 
 /// Returns whether the server accepted the start.

@@ -65,10 +65,10 @@ fn a_lone_survivor_declares_quorum_loss_and_stays_readable() {
         ("OUTLAST_EVENTS__OPS__TYPES", "node_down,node_up,quorum_lost,quorum_restored"),
     ];
     let (mut cluster, guarded) = (Cluster::of_three_with(settings.leak()), free());
-    cluster.ask(0, &words("instance start order --id order-1"));
-    cluster.ask(0, &words("entity signal @counter@a add"));
-    cluster.ask(0, &words("schedule create yearly --orchestration report --every 8760h"));
-    let credential = cluster.ask(0, &words("credential create watcher --role viewer"));
+    cluster.run_json(0, &words("instance start order --id order-1"));
+    cluster.run_json(0, &words("entity signal @counter@a add"));
+    cluster.run_json(0, &words("schedule create yearly --orchestration report --every 8760h"));
+    let credential = cluster.run_json(0, &words("credential create watcher --role viewer"));
     replicas_restart_on_every_node(&cluster);
 
     let data = cluster.nodes[0].data.clone();
@@ -102,63 +102,64 @@ fn a_lone_survivor_declares_quorum_loss_and_stays_readable() {
     start_guarded(&mut cluster, &guarded);
     let survivor = cluster.nodes[0].server();
     // No waiting: the first answer has the verdict, even before the hubs are open.
-    let first = survivor.ask(&words("recovery status"));
+    let first = survivor.run_json(&words("recovery status"));
     assert!(
         items(&first["partitions"]).iter().any(|it| it["hub"] == "default" && it["data_loss"].is_string()),
         "{first}"
     );
     quorum_loss_is_declared(survivor);
     until_it_is(authenticated, |text| text.contains("QUORUM LOST"));
-    survivor.ask(&words("partition restart default 0 --yes"));
+    survivor.run_json(&words("partition restart default 0 --yes"));
     assert!(
         cluster
-            .ask_expecting_exit(0, &words("partition restart default 0 --on n2 --yes"), 1)
+            .run_expecting_exit(0, &words("partition restart default 0 --on n2 --yes"), 1)
             .contains("unreachable")
     );
     stale_reads_work(survivor);
     assert!(
-        cluster.ask_expecting_exit(0, &words("audit list --max-age 1s"), UNAVAILABLE).contains("OL-4022")
+        cluster.run_expecting_exit(0, &words("audit list --max-age 1s"), UNAVAILABLE).contains("OL-4022")
     );
 
     cluster.start_again(1);
     cluster.start_again(2);
-    cluster.ask_until(0, &words("recovery status"), |it| it["state"] == "ok" && it["next"] == json!([]));
-    cluster.ask(0, &words("instance start order --id order-2"));
+    cluster.poll_json(0, &words("recovery status"), |it| it["state"] == "ok" && it["next"] == json!([]));
+    cluster.run_json(0, &words("instance start order --id order-2"));
     await_events(&mut receiver, "outlast.node.up", ["node/n2", "node/n3"]);
     await_events(&mut receiver, "outlast.quorum.restored", ["catalog", "hub/default"]);
 }
 
 fn replicas_restart_on_every_node(cluster: &Cluster) {
     let number =
-        cluster.ask(0, &words("partition resolve default order-1"))["partitions"][0]["partition"].to_string();
+        cluster.run_json(0, &words("partition resolve default order-1"))["partitions"][0]["partition"]
+            .to_string();
     for node in ["n1", "n2", "n3"] {
-        cluster.ask(0, &["partition", "restart", "default", &number, "--on", node, "--yes"]);
-        cluster.ask(0, &words("instance raise order-1 poke"));
+        cluster.run_json(0, &["partition", "restart", "default", &number, "--on", node, "--yes"]);
+        cluster.run_json(0, &words("instance raise order-1 poke"));
     }
-    cluster.ask_until(1, &["partition", "dump", "default", &number], |dump| {
+    cluster.poll_json(1, &["partition", "dump", "default", &number], |dump| {
         let applied = Vec::from_iter(
             items(&dump["replicas"]).iter().filter_map(|it| it["log"]["applied_index"].as_u64()),
         );
         dump["leader"].is_string() && applied.len() == 3 && applied.iter().all(|index| *index == applied[0])
     });
-    assert!(cluster.ask(0, &words("audit list")).to_string().contains("restart-replica"));
+    assert!(cluster.run_json(0, &words("audit list")).to_string().contains("restart-replica"));
 }
 
 fn stale_reads_work(server: &Server) {
     for (read, expected) in STALE_READS {
         let arguments = [words(read), vec!["--local"]].concat();
-        let result = server.ask_until(&arguments, |result| result.to_string().contains(expected));
+        let result = server.poll_json(&arguments, |result| result.to_string().contains(expected));
         assert!(result["as_of"]["index"].is_u64(), "{read}: {result}");
     }
-    assert!(server.ask(&words("audit verify --local"))["number"].as_u64() > Some(0));
+    assert!(server.run_json(&words("audit verify --local"))["number"].as_u64() > Some(0));
 }
 
 fn quorum_loss_is_declared(survivor: &Server) {
     let hubs =
-        ["default", "attic"].map(|hub| survivor.ask_until(&["partition", "list", hub], Value::is_object));
+        ["default", "attic"].map(|hub| survivor.poll_json(&["partition", "list", hub], Value::is_object));
     let partitions: usize = hubs.iter().map(|hub| items(&hub["partitions"]).len()).sum();
     let is_lost = |it: &&Value| it["quorum_lost_since"].is_string() && it["data_loss"] == "possible";
-    let status = survivor.ask_until(&words("recovery status"), |it| {
+    let status = survivor.poll_json(&words("recovery status"), |it| {
         items(&it["partitions"]).iter().filter(is_lost).count() > partitions
     });
     assert_eq!((&status["state"], &status["nodes_down"]), (&json!("quorum_lost"), &json!(["n2", "n3"])));
@@ -180,9 +181,9 @@ fn quorum_loss_is_declared(survivor: &Server) {
         assert!(metrics.contains(&line), "{line}");
     }
     for read in ["node show n2", "partition show default 0", "cluster plan"] {
-        assert!(survivor.ask(&words(read))["heard_at"].is_string(), "{read}");
+        assert!(survivor.run_json(&words(read))["heard_at"].is_string(), "{read}");
     }
-    assert_eq!(survivor.ask(&words("cluster plan"))["levels"][0]["survived"], 0);
+    assert_eq!(survivor.run_json(&words("cluster plan"))["levels"][0]["survived"], 0);
     // Only a request that failed fast names the quorum loss.
     let commands = ["node remove n2 --force --yes", "hub delete default --yes", "instance show order-1"];
     for program in commands.map(|command| survivor.outlast(&words(command))) {
@@ -195,10 +196,10 @@ fn quorum_loss_is_declared(survivor: &Server) {
 fn a_single_node_keeps_its_writes_across_replica_restarts() {
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch.join("data"));
-    server.ask(&words("hub create one --partitions 1"));
+    server.run_json(&words("hub create one --partitions 1"));
     let term = |server: &Server| {
         until(|| {
-            let dump = server.ask(&words("partition dump one 0"));
+            let dump = server.run_json(&words("partition dump one 0"));
             dump["replicas"][0]["log"]["term"]
                 .as_u64()
                 .filter(|_| dump["leader"] == "1")
@@ -206,23 +207,23 @@ fn a_single_node_keeps_its_writes_across_replica_restarts() {
         })
     };
     let first = term(&server);
-    server.ask(&words("partition restart one 0 --dry-run"));
+    server.run_json(&words("partition restart one 0 --dry-run"));
     server.outlast(&words("partition restart one 1 --yes")).failed_with(NOT_FOUND);
     assert_eq!(term(&server), first);
     for id in ["a", "b", "c"] {
-        server.ask(&["--hub", "one", "instance", "start", "counts", "--input", "0", "--id", id]);
-        server.ask(&words("partition restart one 0 --yes"));
+        server.run_json(&["--hub", "one", "instance", "start", "counts", "--input", "0", "--id", id]);
+        server.run_json(&words("partition restart one 0 --yes"));
     }
     assert_eq!(term(&server), first + 3);
-    server.ask_until(&words("recovery status"), |status| status["state"] == "ok");
+    server.poll_json(&words("recovery status"), |status| status["state"] == "ok");
 
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let worker = runtime.block_on(crate::rust::worker(&server, "one"));
-    server.ask(&words("--hub one instance raise a go --data 4"));
-    server.ask(&words("partition restart one 0 --yes"));
-    server.ask(&words("--hub one instance raise a go --data 6"));
-    assert_eq!(server.ask(&words("--hub one instance wait a"))["output"], 10);
+    server.run_json(&words("--hub one instance raise a go --data 4"));
+    server.run_json(&words("partition restart one 0 --yes"));
+    server.run_json(&words("--hub one instance raise a go --data 6"));
+    assert_eq!(server.run_json(&words("--hub one instance wait a"))["output"], 10);
     runtime.block_on(worker.stop());
     server.kill_and_restart();
-    assert_eq!(items(&server.ask(&words("--hub one instance list"))["instances"]).len(), 3);
+    assert_eq!(items(&server.run_json(&words("--hub one instance list"))["instances"]).len(), 3);
 }

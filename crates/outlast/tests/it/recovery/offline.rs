@@ -65,7 +65,7 @@ impl Nodes {
     /// Waits until `node` has every entry of a hub, which has three voters like the catalog.
     fn await_replicas(&self, node: &str, hub: &str, partitions: u32) {
         for partition in 0..partitions {
-            self.running[node].ask_until(&words(&format!("partition show {hub} {partition}")), |shown| {
+            self.running[node].poll_json(&words(&format!("partition show {hub} {partition}")), |shown| {
                 let mut replicas = shown["replicas"].as_array().into_iter().flatten();
                 replicas.any(|it| it["node_name"] == node && it["lag"] == 0) && shown["voters"][2].is_number()
             });
@@ -74,7 +74,7 @@ impl Nodes {
 
     fn create_orders(&self) {
         run(&self.running["north"], "hub create orders --partitions 2");
-        self.running["north"].ask_until(&words("cluster plan"), |plan| plan["hubs"][0]["losses"] == 2);
+        self.running["north"].poll_json(&words("cluster plan"), |plan| plan["hubs"][0]["losses"] == 2);
         self.await_replicas("north", "orders", 2);
     }
 
@@ -128,7 +128,7 @@ fn one_survivor_of_three_finishes_the_orders_and_becomes_a_healthy_cluster_again
     nodes.join("north", "centre", "");
     nodes.await_replicas("south", "orders", 2);
     let south = &nodes.running["south"];
-    south.ask_until(&words("cluster plan"), |plan| plan["hubs"][0]["losses"] == 2);
+    south.poll_json(&words("cluster plan"), |plan| plan["hubs"][0]["losses"] == 2);
     let health = || south.outlast(&words("--quiet -o jsonl health show")).succeeded_or(NOT_PASSED);
     let is_ok = |it: Value| it["subject"] == "cluster" && it["health"] == "ok";
     until_it_is(health, |all| all.lines().flat_map(serde_json::from_str).any(is_ok));
@@ -157,10 +157,10 @@ fn stale_catalog_keeps_updates_known_to_a_survivor_on_another_machine() {
     nodes.kill(&["north"]);
     std::fs::copy(nodes.scratch.join("north/cluster/ca.key"), nodes.scratch.join("west/cluster/ca.key"))
         .unwrap();
-    nodes.running["west"].ask_until(&words("node list"), |it| it["nodes"][0]["silent_since"].is_string());
+    nodes.running["west"].poll_json(&words("node list"), |it| it["nodes"][0]["silent_since"].is_string());
     nodes.join("west", "south", "");
     let (south, store) = (&nodes.running["south"], nodes.scratch.join("store"));
-    south.ask_until(&words("node list"), |it| {
+    south.poll_json(&words("node list"), |it| {
         (1..4).all(|at| it["nodes"][at].is_object() && it["nodes"][at]["silent_since"].is_null())
     });
     run(south, "credential revoke revoked --yes");
@@ -221,8 +221,8 @@ fn a_lagging_survivor_is_offered_newer_backups_and_is_not_blocked_by_a_damaged_o
     until_it_is(|| String::from_utf8_lossy(&std::fs::read(&cache).unwrap()).contains("file:"), |it| *it);
     nodes.kill(&["north"]);
     let west = &nodes.running["west"];
-    west.ask_until(&words("node list"), |it| it["nodes"][2]["silent_since"].is_string());
-    west.ask_until(&words("backup create orders"), |it| it["at"].is_string());
+    west.poll_json(&words("node list"), |it| it["nodes"][2]["silent_since"].is_string());
+    west.poll_json(&words("backup create orders"), |it| it["at"].is_string());
     run(west, "hub create late --partitions 1 --replicas 1");
     run(west, &format!("backup enable late --to {}", file_url(&store)));
     start(west, "late", "newer");
@@ -251,9 +251,9 @@ fn a_lagging_survivor_is_offered_newer_backups_and_is_not_blocked_by_a_damaged_o
 #[test]
 fn a_witness_alone_is_refused() {
     let mut nodes = Nodes::found("west", &[]);
-    nodes.running["west"].ask_until(&words("upgrade status"), |it| it["version"].as_u64() > Some(1));
+    nodes.running["west"].poll_json(&words("upgrade status"), |it| it["version"].as_u64() > Some(1));
     nodes.join("west", "third", "--witness");
-    nodes.running["third"].ask_until(&["status"], |status| status["ready"] == true);
+    nodes.running["third"].poll_json(&["status"], |status| status["ready"] == true);
     nodes.kill(&["west", "third"]);
     nodes.refuses("plan --data third --dead west", "only a witness survives");
 }

@@ -24,7 +24,7 @@ pub(super) fn words(command: &str) -> Vec<&str> {
 
 /// Runs a command, again while the cluster is unavailable.
 pub(crate) fn run(server: &Server, command: &str) -> Value {
-    server.ask_until(&words(command), |answer| !answer.is_null())
+    server.poll_json(&words(command), |answer| !answer.is_null())
 }
 
 /// Repeats a command until its output has `text`, since nodes notice a failure at different times.
@@ -56,16 +56,16 @@ pub(crate) fn instances(server: &Server, hub: &str) -> BTreeMap<String, Timestam
 
 /// The nodes of each partition, once no replica moves or lags.
 pub(crate) fn holders(cluster: &Cluster, hub: &str) -> Vec<Vec<usize>> {
-    cluster.ask_until(0, &words("node list"), |it| {
+    cluster.poll_json(0, &words("node list"), |it| {
         items(&it["nodes"]).iter().all(|it| it["silent_since"].is_null())
     });
-    cluster.ask_until(0, &words("cluster plan"), |it| it["moves"] == json!([]));
+    cluster.poll_json(0, &words("cluster plan"), |it| it["moves"] == json!([]));
     let is_settled = |partition: &Value| {
         let (replicas, voters) = (items(&partition["replicas"]), items(&partition["voters"]));
         replicas.len() == voters.len()
             && replicas.iter().all(|it| voters.contains(&it["replica"]) && it["lag"] == 0)
     };
-    let listed = cluster.ask_until(0, &["partition", "list", hub], |it| {
+    let listed = cluster.poll_json(0, &["partition", "list", hub], |it| {
         it.is_object() && items(&it["partitions"]).iter().all(is_settled)
     });
     let index = |replica: &Value| replica["node_name"].as_str().unwrap()[1..].parse::<usize>().unwrap() - 1;
@@ -81,7 +81,7 @@ fn complete_chain(server: &Server, id: &str) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let worker = runtime.block_on(crate::rust::worker(server, "orders"));
     run(server, &format!("--hub orders instance start traced --id {id} --input 24"));
-    server.ask_until(&["--hub", "orders", "instance", "show", id], |it| it["status"] == "completed");
+    server.poll_json(&["--hub", "orders", "instance", "show", id], |it| it["status"] == "completed");
     runtime.block_on(worker.stop());
 }
 
@@ -94,7 +94,7 @@ fn partitions_are_recovered_while_the_catalog_keeps_its_quorum() {
 }
 
 fn from_a_lagging_survivor(cluster: &mut Cluster) {
-    cluster.ask(0, &words("hub create orders --partitions 2"));
+    cluster.run_json(0, &words("hub create orders --partitions 2"));
     complete_chain(cluster.nodes[0].server(), "early");
     let [mut broken, healthy] = holders(cluster, "orders").try_into().unwrap();
     broken.sort_by_key(|node| healthy.contains(node));
@@ -116,7 +116,7 @@ fn from_a_lagging_survivor(cluster: &mut Cluster) {
     let waiting = cluster.nodes[other]
         .server()
         .outlast(&words(&format!("partition recover orders 0 --plan {plan} --yes")));
-    cluster.ask_until(other, &words("recovery list"), |it| {
+    cluster.poll_json(other, &words("recovery list"), |it| {
         it["recoveries"][0]["stage"] == "staging" && it["recoveries"][0]["blocked"].is_string()
     });
     cluster.kill(survivor);
@@ -129,7 +129,7 @@ fn from_a_lagging_survivor(cluster: &mut Cluster) {
     says(server, "hub thaw orders --yes", "frozen by recovery-1");
     says(server, "recovery parked orders --drop 0-1-999 --yes", "OL-7006");
     run(server, "recovery decide orders keep --yes");
-    server.ask_until(&words("recovery show 1"), |it| it["stage"] == "done" && it["decision"] == "keep");
+    server.poll_json(&words("recovery show 1"), |it| it["stage"] == "done" && it["decision"] == "keep");
     // The survivor never saw the manual freeze.
     says(server, &format!("--hub orders instance raise {} poke", missing[0]), "OL-6001");
     run(server, "hub thaw orders --yes");
@@ -199,7 +199,7 @@ fn from_the_backup(cluster: &mut Cluster, store: &Scratch) {
     let receipt = run(server, "partition recover recovered 0 --yes");
     says(server, "backup create recovered", "resumes when its recovery ends");
     run(server, "recovery decide recovered keep --yes");
-    server.ask_until(&words("recovery show 2"), |it| it["stage"] == "done");
+    server.poll_json(&words("recovery show 2"), |it| it["stage"] == "done");
     assert!(replacing.succeeded().contains("are fenced"));
     run(server, "hub thaw replaced --yes");
     for hub in hubs {

@@ -19,7 +19,7 @@ const BATCHES: [&str; 2] = ["first", "second"];
 const LISTING: &str = "listing.json";
 
 fn wait_for_role(server: &Server, role: &str) {
-    server.ask_until(&words("link status default"), |link| link["role"] == role && link["state"] == "ready");
+    server.poll_json(&words("link status default"), |link| link["role"] == role && link["state"] == "ready");
 }
 
 fn switch_over(from: &Server, to: &Server) {

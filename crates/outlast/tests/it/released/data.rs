@@ -103,10 +103,10 @@ fn a_hold_keeps_the_released_cluster_version_until_it_is_finalized() {
         nodes.is_held = false;
         nodes.start();
         let status = nodes.servers[0]
-            .ask_until(&["upgrade", "status"], |it| it["waiting_for"] == serde_json::json!([]));
+            .poll_json(&["upgrade", "status"], |it| it["waiting_for"] == serde_json::json!([]));
         assert!(status["version"] == version && status["held_by"].is_string(), "{status}");
         nodes.query("upgrade finalize --yes");
-        nodes.servers[0].ask_until(&["upgrade", "status"], |it| it["version"] == status["supported"]);
+        nodes.servers[0].poll_json(&["upgrade", "status"], |it| it["version"] == status["supported"]);
     }
 }
 
@@ -119,7 +119,7 @@ fn search_covers_released_data_before_and_after_the_cluster_version_rises() {
     let _worker = crate::search::populate(server);
     let long_id = format!("@counter@{}", "x".repeat(100));
     let check = |is_upgraded: bool| {
-        server.ask_until(&["upgrade", "status"], |it| (it["version"] != 4) == is_upgraded && !it.is_null());
+        server.poll_json(&["upgrade", "status"], |it| (it["version"] != 4) == is_upgraded && !it.is_null());
         crate::search::assert_filters(server, "");
         assert_eq!(nodes.query("instance count --name order")["count"], 6);
         let mut signal = server.outlast(&["entity", "signal", &long_id, "add"]);

@@ -80,7 +80,7 @@ impl Deployment {
     pub(super) fn start(&mut self) {
         (0..self.size).for_each(|_| self.start_next(""));
         for server in &self.servers {
-            server.ask_until(&["status"], |status| status["ready"] == true);
+            server.poll_json(&["status"], |status| status["ready"] == true);
         }
     }
 
@@ -103,12 +103,12 @@ impl Deployment {
         }
         self.query("hub create default --partitions 2");
         if self.size > 1 {
-            self.servers[0].ask_until(&["cluster", "plan"], |plan| plan["hubs"][0]["losses"] == 2);
+            self.servers[0].poll_json(&["cluster", "plan"], |plan| plan["hubs"][0]["losses"] == 2);
         }
     }
 
     pub(super) fn query(&self, line: &str) -> Value {
-        self.servers[0].ask_until(&Vec::from_iter(line.split(' ')), |answer| !answer.is_null())
+        self.servers[0].poll_json(&Vec::from_iter(line.split(' ')), |answer| !answer.is_null())
     }
 
     /// Checks that the first node answers every recorded query as the released binary did.

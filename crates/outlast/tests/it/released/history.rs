@@ -65,7 +65,7 @@ fn assert_all_restore(server: &Server, points: &[Point]) {
 }
 
 fn assert_fenced(server: &Server) {
-    server.ask_until(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
+    server.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
     refused(server, "hub thaw orders --yes", "OL-6016");
 }
 

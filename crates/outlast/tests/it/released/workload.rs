@@ -95,7 +95,7 @@ impl<'a> Workload<'a> {
         self.run(&format!("instance start child --id {batch}-failed --input \"\""));
         for status in ["suspended", "failed"] {
             self.server
-                .ask_until(&["instance", "show", &format!("{batch}-{status}")], |it| it["status"] == status);
+                .poll_json(&["instance", "show", &format!("{batch}-{status}")], |it| it["status"] == status);
         }
         self.run(&format!("schedule create {batch} --orchestration child --input \"tick\" --every 24h"));
         self.run(&format!("schedule pause {batch}"));
@@ -129,7 +129,7 @@ impl<'a> Workload<'a> {
         self.run(&format!("schedule resume {batch}"));
         self.run(&format!("schedule trigger {batch}"));
         let runs = ["instance", "list", "--prefix", &format!("{batch}:")];
-        self.server.ask_until(&runs, |page| page["instances"][0]["status"] == "completed");
+        self.server.poll_json(&runs, |page| page["instances"][0]["status"] == "completed");
     }
 
     fn complete(&self, id: &str) {
@@ -139,7 +139,7 @@ impl<'a> Workload<'a> {
     }
 
     fn run(&self, line: &str) {
-        self.server.ask_until(&Vec::from_iter(line.split(' ')), |answer| !answer.is_null());
+        self.server.poll_json(&Vec::from_iter(line.split(' ')), |answer| !answer.is_null());
     }
 
     /// Repeats a call while the cluster elects its leaders.

@@ -69,13 +69,13 @@ fn a_broken_service_rolls_back_after_one_domain_and_a_good_one_survives_a_leader
 fn a_worker_that_fails_retires_or_cannot_replay_orchestrations_is_rolled_back() {
     let scratch = Scratch::new();
     let server = &Server::start_with(&scratch.join("data"), HOSTING);
-    server.ask(&words("instance start waits --id open"));
+    server.run_json(&words("instance start waits --id open"));
     let worker = python("upgraded_worker.py");
     let mut create = words("service create app --instances 1 --env RELEASE=first --");
     create.extend(
         [worker.get_program()].into_iter().chain(worker.get_args()).map(|it| it.to_str().expect("UTF-8")),
     );
-    server.ask(&create);
+    server.run_json(&create);
     poll(server, "instance show open", |it| it["status"] == "running");
 
     let retire = words("service upgrade app --env RELEASE=retiring --observe 1h --unhealthy-timeout 3s");
@@ -84,20 +84,20 @@ fn a_worker_that_fails_retires_or_cannot_replay_orchestrations_is_rolled_back() 
 
     start(server, 2, "service upgrade app --no-wait --env RELEASE=failing --observe 1h");
     poll(server, "upgrade status 2", |it| it["nodes"][0]["state"] == "observing");
-    server.ask(&words("instance start greet"));
+    server.run_json(&words("instance start greet"));
     let failure = ends_as(server, 2, "rolled_back");
     assert!(failure.contains("1 orchestration instances failed"), "{failure}");
-    server.ask(&words("instance start greet --id after"));
+    server.run_json(&words("instance start greet --id after"));
     assert_eq!(poll(server, "instance show after", |it| it["status"] == "completed")["output"], "first");
 
-    server.ask(&words("hub limit default --on-nondeterminism hold"));
+    server.run_json(&words("hub limit default --on-nondeterminism hold"));
     start(
         server,
         3,
         "service upgrade app --no-wait --env RELEASE=incompatible --observe 1h --unhealthy-timeout 3s",
     );
     poll(server, "upgrade status 3", |it| it["nodes"][0]["state"] == "observing");
-    server.ask(&words("instance raise open go"));
+    server.run_json(&words("instance raise open go"));
     let failure = ends_as(server, 3, "rolled_back");
     assert!(failure.contains("1 instance is held"), "{failure}");
     poll(server, "instance show open", |it| it["status"] == "completed");

@@ -41,8 +41,8 @@ pub(crate) fn with_kills(program: impl Fn() -> Command, scenario: &str) {
     let mut command = program();
     command.env("OUTLAST_KILLS", drawn.collect::<Vec<_>>().join(","));
     let mut program = Program::start(command.args([server.grpc().as_str(), scenario]));
-    let asks_for_a_kill = |line: &str| (line == "kill" || line.starts_with(END)).then_some(line == "kill");
-    while program.wait_for("the scenario's end", asks_for_a_kill) {
+    let requests_a_kill = |line: &str| (line == "kill" || line.starts_with(END)).then_some(line == "kill");
+    while program.wait_for("the scenario's end", requests_a_kill) {
         server.kill_and_restart();
         program.write_line("back");
     }

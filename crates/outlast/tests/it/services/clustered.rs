@@ -20,7 +20,7 @@ fn first(cluster: &Cluster) -> &Server {
 
 fn start_orders(server: &Server, numbers: Range<u32>) {
     for number in numbers {
-        server.ask_until(
+        server.poll_json(
             &words(&format!("instance start order --id o{number} --input {number}")),
             Value::is_object,
         );
@@ -30,8 +30,8 @@ fn start_orders(server: &Server, numbers: Range<u32>) {
 fn finish_orders(server: &Server, numbers: Range<u32>) {
     for number in numbers {
         let id = format!("o{number}");
-        server.ask_until(&["instance", "raise", &id, "packed"], Value::is_object);
-        let order = server.ask_until(&["instance", "show", &id], |it| it["status"] == "completed");
+        server.poll_json(&["instance", "raise", &id, "packed"], Value::is_object);
+        let order = server.poll_json(&["instance", "show", &id], |it| it["status"] == "completed");
         assert_eq!(order["output"], json!([format!("charged {number}"), format!("shipped {number}")]));
     }
 }
@@ -66,7 +66,7 @@ fn a_hosted_worker_finishes_orders_through_process_and_node_kills() {
         |now| now.iter().all(|it| !killed.contains(it)),
     );
 
-    let pair = cluster.ask_until(0, &words("service show pair"), |it| it["ready"] == 2);
+    let pair = cluster.poll_json(0, &words("service show pair"), |it| it["ready"] == 2);
     let (lost, other) = if pair["instances"][1]["node"] == "n2" { (1, 2) } else { (2, 1) };
     cluster.kill(lost);
     until_ended(&[workers[lost]]);
@@ -79,17 +79,17 @@ fn a_hosted_worker_finishes_orders_through_process_and_node_kills() {
     cluster.kill(other);
     kill(pair[0]);
     until_reported(first(&cluster), "service show pair", "ended by signal 9");
-    cluster.ask_until(0, &words("service show pair"), |it| it["instances"][0]["state"] == "ready");
-    cluster.ask_until(0, &words("service resolve shop"), |it| it["endpoints"][0]["pid"] == worker);
+    cluster.poll_json(0, &words("service show pair"), |it| it["instances"][0]["state"] == "ready");
+    cluster.poll_json(0, &words("service resolve shop"), |it| it["endpoints"][0]["pid"] == worker);
     cluster.kill(0);
     cluster.start_again(0);
-    cluster.ask_until(0, &words("service show pair"), |it| it["instances"][0]["state"] == "ready");
+    cluster.poll_json(0, &words("service show pair"), |it| it["instances"][0]["state"] == "ready");
 
     let scratch = Scratch::new();
     cluster.start_again(other);
     start_with_tls(&mut cluster, lost, &scratch);
     ready_on(first(&cluster), "shop", ALL);
-    cluster.ask_until(0, &words("service scale shop --label tls=yes"), Value::is_object);
+    cluster.poll_json(0, &words("service scale shop --label tls=yes"), Value::is_object);
     ready_on(first(&cluster), "shop", &[ALL[lost]]);
     start_orders(first(&cluster), 9..10);
     finish_orders(first(&cluster), 9..10);

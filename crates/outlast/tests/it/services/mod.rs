@@ -16,17 +16,17 @@ const ENABLED: (&str, &str) = ("OUTLAST_HOSTING__ENABLED", "true");
 const SAME_USER: (&str, &str) = ("OUTLAST_HOSTING__ALLOW_SAME_USER", "true");
 
 fn run(server: &Server, line: &str) -> Value {
-    server.ask(&words(line))
+    server.run_json(&words(line))
 }
 
 fn create(server: &Server, options: &str, command: &[&str]) -> Value {
-    server.ask(&[&words(&format!("service create {options} --"))[..], command].concat())
+    server.run_json(&[&words(&format!("service create {options} --"))[..], command].concat())
 }
 
 /// Waits until exactly these nodes have an instance, and all are ready. Returns the process ids.
 fn ready_on(server: &Server, service: &str, nodes: &[&str]) -> Vec<u64> {
     let instances = |shown: &Value| shown["instances"].as_array().cloned().unwrap_or_default();
-    let shown = server.ask_until(&["service", "show", service], |shown| {
+    let shown = server.poll_json(&["service", "show", service], |shown| {
         let all = instances(shown);
         all.len() == nodes.len()
             && all.iter().zip(nodes).all(|(it, node)| it["node"] == *node && it["state"] == "ready")
@@ -36,7 +36,7 @@ fn ready_on(server: &Server, service: &str, nodes: &[&str]) -> Vec<u64> {
 
 /// Repeats a command until its JSON contains `text`.
 fn until_reported(server: &Server, line: &str, text: &str) -> Value {
-    server.ask_until(&words(line), |shown| shown.to_string().contains(text))
+    server.poll_json(&words(line), |shown| shown.to_string().contains(text))
 }
 
 fn kill(pid: u64) {

@@ -144,22 +144,22 @@ fn a_declared_service_runs_and_is_restored_stopped() {
         let text =
             format!("[hubs.orders]\n[services.idle]\ninstances = -1\nrun.command = ['sleep', '{seconds}']");
         fs::write(&file, text).unwrap();
-        let plan = server.ask(&["cluster", "apply", &file]);
-        server.ask(&["cluster", "apply", &file, "--plan", plan["plan"].as_str().unwrap()]);
-        assert_eq!(server.ask(&["cluster", "apply", &file])["changes"], serde_json::json!([]));
+        let plan = server.run_json(&["cluster", "apply", &file]);
+        server.run_json(&["cluster", "apply", &file, "--plan", plan["plan"].as_str().unwrap()]);
+        assert_eq!(server.run_json(&["cluster", "apply", &file])["changes"], serde_json::json!([]));
     }
-    server.ask_until(&words("service resolve idle"), |it| it["endpoints"][0]["version"] == 2);
+    server.poll_json(&words("service resolve idle"), |it| it["endpoints"][0]["version"] == 2);
     run(&server, "service delete idle --yes");
     ready_on(&server, "idle", &[]);
     run(&server, "service undelete idle");
     ready_on(&server, "idle", LOCAL);
 
     fs::create_dir(&store).unwrap();
-    server.ask(&["backup", "enable", "orders", "--to", &store]);
+    server.run_json(&["backup", "enable", "orders", "--to", &store]);
     run(&server, "backup create orders");
     server.kill();
     let restored = Server::start(&scratch.join("restored"));
-    restored.ask(&["cluster", "restore", "--from", &store, "--yes"]);
+    restored.run_json(&["cluster", "restore", "--from", &store, "--yes"]);
     let service = run(&restored, "service show idle");
     assert!(service["deleted_at"].is_string() && service["versions"][0]["command"][1] == "601", "{service}");
     fails(&restored, "service create other --instances 1 -- true", "OL-8003");

@@ -13,7 +13,7 @@ fn worker(server: &Server, app: &[&str]) -> Program {
 }
 
 fn has_ended(server: &Server, instance: &str) {
-    server.ask_until(&["instance", "show", instance], |it| it["status"] == "completed");
+    server.poll_json(&["instance", "show", instance], |it| it["status"] == "completed");
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn worker_of_another_app_is_rejected_with_a_visible_reason() {
     command.envs([("OUTLAST_EVENTS__SHOP__HUB", "default"), ("OUTLAST_EVENTS__SHOP__URL", webhook.url())]);
     command.env("OUTLAST_EVENTS__SHOP__SECRET", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
     let server = Server::ready(&data, Program::start(&mut command));
-    let start = |id: &str| server.ask(&["instance", "start", "hello", "--id", id]);
+    let start = |id: &str| server.run_json(&["instance", "start", "hello", "--id", id]);
 
     // No app owns the hub yet, so every worker is admitted.
     start("a");
@@ -32,13 +32,13 @@ fn worker_of_another_app_is_rejected_with_a_visible_reason() {
     let other = worker(&server, &["laptop"]);
     has_ended(&server, "a");
     // Either worker may have run it. Both must be connected before the hub gets an owner app.
-    server.ask_until(&["hub", "show", "default"], |hub| {
+    server.poll_json(&["hub", "show", "default"], |hub| {
         hub["workers"].as_array().into_iter().flatten().any(|it| it["app"].is_null())
     });
     drop(other);
 
     let handover = ["lease", "handover", "default", "--app", "shop"];
-    let receipt = server.ask(&[&handover[..], &["--force"]].concat());
+    let receipt = server.run_json(&[&handover[..], &["--force"]].concat());
     assert_eq!((&receipt["to_app"], &receipt["epoch"]), (&"shop".into(), &2.into()), "{receipt}");
     unnamed.wait_for("the log of who was there before says it too", |line| {
         line.contains("is owned by shop, but this worker names no app").then_some(())
@@ -52,17 +52,17 @@ fn worker_of_another_app_is_rejected_with_a_visible_reason() {
     });
     start("b");
     let why = "the task hub is owned by shop, which has none connected";
-    server.ask_until(&["instance", "show", "b"], |it| {
+    server.poll_json(&["instance", "show", "b"], |it| {
         it["waiting_for"]["detail"].as_str().is_some_and(|detail| detail.ends_with(why))
     });
-    let hub = server.ask(&["hub", "show", "default"]);
+    let hub = server.run_json(&["hub", "show", "default"]);
     let standing = |app: &Value| {
         let of = hub["workers"].as_array().into_iter().flatten().find(|it| it["app"] == *app);
         of.map(|it| it["standing"].clone())
     };
     assert_eq!(standing(&Value::Null), Some("refused".into()), "{hub}");
     assert_eq!(standing(&"laptop".into()), Some("refused".into()), "{hub}");
-    let status = server.ask(&["status"]).to_string();
+    let status = server.run_json(&["status"]).to_string();
     assert!(status.contains("OL-3012"), "{status}");
 
     let shop = worker(&server, &["shop"]);

@@ -29,10 +29,10 @@ fn all_warn(cluster: &Cluster, text: &str) {
 }
 
 fn completes_at(cluster: &Cluster, id: &str, site: &str) {
-    cluster.ask_until(2, &["instance", "show", id], |it| it["status"] == "completed");
+    cluster.poll_json(2, &["instance", "show", id], |it| it["status"] == "completed");
     cluster
-        .ask_until(2, &words("lease show default"), |it| it["owner"] == site && it["standby_app"] == "shop");
-    let history = cluster.ask(2, &words("lease history default"));
+        .poll_json(2, &words("lease show default"), |it| it["owner"] == site && it["standby_app"] == "shop");
+    let history = cluster.run_json(2, &words("lease history default"));
     let last = history["changes"].as_array().and_then(|all| all.last()).expect("the move has a receipt");
     assert!(last["cause"] == "failover" && last["reason"] == "no_workers", "{last}");
 }
@@ -41,38 +41,38 @@ fn completes_at(cluster: &Cluster, id: &str, site: &str) {
 fn the_lease_follows_the_workers_of_its_app_unless_an_operator_holds_it() {
     let events = Receiver::start();
     let cluster = Cluster::of_three_sites(events.url(), "5s");
-    let ask = |line| cluster.ask(2, &words(line));
+    let run_json = |line| cluster.run_json(2, &words(line));
 
     // The first worker ever connects at a standby site.
-    ask("instance start hello --id first");
+    run_json("instance start hello --id first");
     all_warn(&cluster, r#"no worker handles 1 turn of orchestration "hello""#);
     let east = worker(&cluster, 1, "shop");
     all_warn(&cluster, "outlast lease follow-workers default on");
     all_print(&cluster, "instance show first", "the only connected worker is on standby");
     all_print(&cluster, "hub show default -o json", "stands_by");
-    ask("lease pause-failover default --for 1h");
-    ask("lease follow-workers default on");
+    run_json("lease pause-failover default --for 1h");
+    run_json("lease follow-workers default on");
     all_warn(&cluster, "has no workers; failover is paused");
-    ask("lease pause-failover default --for 0");
+    run_json("lease pause-failover default --for 0");
     completes_at(&cluster, "first", "east");
 
     // The owner's worker dies. Only a standby of the same app, at an undrained site, takes over.
     let _laptop = worker(&cluster, 2, "laptop");
     all_warn(&cluster, r#"the standby workers belong to app "laptop""#);
     drop(east);
-    ask("instance start hello --id second");
+    run_json("instance start hello --id second");
     all_warn(&cluster, r#"no standby worker belongs to app "shop""#);
-    ask("lease drain west --hub default");
+    run_json("lease drain west --hub default");
     let _west = worker(&cluster, 0, "shop");
     all_warn(&cluster, "the sites with standby workers are drained");
-    ask("lease resume west --hub default");
+    run_json("lease resume west --hub default");
     completes_at(&cluster, "second", "west");
 
-    ask("lease handover default --to east --force");
-    ask("instance start hello --id third");
+    run_json("lease handover default --to east --force");
+    run_json("instance start hello --id third");
     all_warn(&cluster, "a forced move keeps the hub there");
     let _east = worker(&cluster, 1, "shop");
-    cluster.ask_until(2, &words("lease show default"), |it| {
+    cluster.poll_json(2, &words("lease show default"), |it| {
         it["owner"] == "east" && it["awaits_worker"] == false
     });
 }
@@ -81,11 +81,11 @@ fn the_lease_follows_the_workers_of_its_app_unless_an_operator_holds_it() {
 fn a_second_app_and_a_standby_without_a_version_are_named_on_every_node() {
     let mut events = Receiver::start();
     let cluster = Cluster::of_three_sites(events.url(), "10m");
-    let ask = |line| cluster.ask(2, &words(line));
+    let run_json = |line| cluster.run_json(2, &words(line));
 
     let _shop = [worker(&cluster, 0, "shop 2.0"), worker(&cluster, 1, "shop 1.0")];
     all_warn(&cluster, r#"no standby worker at site "east" handles orchestration "hello" version "2.0""#);
-    ask("instance start hello --orchestration-version 3.0 --at 2100-01-01T00:00:00Z");
+    run_json("instance start hello --orchestration-version 3.0 --at 2100-01-01T00:00:00Z");
     all_warn(&cluster, r#"version "2.0", orchestration "hello" version "3.0""#);
 
     let _laptop = worker(&cluster, 0, "laptop");
@@ -96,16 +96,16 @@ fn a_second_app_and_a_standby_without_a_version_are_named_on_every_node() {
     let (_, event) = events.wait_for("both apps", |event| event["type"] == "outlast.lease.several_apps");
     assert!(event["data"]["from_app"] == "laptop" && event["data"]["to_app"] == "shop", "{event}");
     assert_eq!(event["data"]["next"], "outlast lease handover default --app APP");
-    ask("lease handover default --app shop --force");
+    run_json("lease handover default --app shop --force");
     all_print(&cluster, "status", "a worker of west/laptop was refused");
-    assert!(!ask("status").to_string().contains("OL-5051"));
+    assert!(!run_json("status").to_string().contains("OL-5051"));
 
-    ask("hub create pinned --partitions 1 --app shop");
-    let lease = ask("lease show pinned");
+    run_json("hub create pinned --partitions 1 --app shop");
+    let lease = run_json("lease show pinned");
     assert!(lease["app"] == "shop" && lease["epoch"] == 1 && lease["follow_workers"] == true, "{lease}");
-    ask("hub create elastic --partitions 1 --follow-workers off");
-    assert_eq!(ask("lease show elastic")["follow_workers"], false);
+    run_json("hub create elastic --partitions 1 --follow-workers off");
+    assert_eq!(run_json("lease show elastic")["follow_workers"], false);
     assert!(
-        cluster.ask_expecting_exit(2, &words("hub create other --app a/b"), 2).contains("invalid app name")
+        cluster.run_expecting_exit(2, &words("hub create other --app a/b"), 2).contains("invalid app name")
     );
 }

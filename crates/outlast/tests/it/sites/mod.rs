@@ -63,15 +63,15 @@ fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
     shop.client.wait_for_lines(ORDERS / 4, "acknowledged");
     has_one_owner(&cluster, "west");
     // A site without a worker is rejected only while there is work, and the orders may finish early.
-    cluster.ask(2, &["instance", "start", "order", "--id", "later", "--at", "2100-01-01T00:00:00Z"]);
+    cluster.run_json(2, &["instance", "start", "order", "--id", "later", "--at", "2100-01-01T00:00:00Z"]);
     let handover = ["lease", "handover", "default", "--to", "south"];
-    let refused = cluster.ask_expecting_exit(2, &[&handover[..], &["--dry-run"]].concat(), NOT_PASSED);
+    let refused = cluster.run_expecting_exit(2, &[&handover[..], &["--dry-run"]].concat(), NOT_PASSED);
     assert!(refused.contains("no worker at site \"south\" handles"), "{refused}");
-    assert!(cluster.ask_expecting_exit(2, &handover, 1).contains("OL-2065"));
+    assert!(cluster.run_expecting_exit(2, &handover, 1).contains("OL-2065"));
     for (from, to) in [("west", "east"), ("east", "west")] {
         let dry = could_go(&cluster, to);
         assert_eq!(dry["prospect"]["has_workers"], true, "{dry}");
-        let receipt = cluster.ask(2, &["lease", "handover", "default", "--to", to]);
+        let receipt = cluster.run_json(2, &["lease", "handover", "default", "--to", to]);
         assert_eq!((&receipt["from"], &receipt["to"]), (&from.into(), &to.into()), "{receipt}");
         eprintln!("{receipt}");
         assert!(receipt["pause_ms"].as_u64().is_some_and(|pause| pause < 10_000), "{receipt}");
@@ -97,17 +97,17 @@ fn orders_continue_through_a_handover_and_a_kill_of_the_owner() {
     // approves.
     let mut probe = Receiver::start();
     probe.agrees(false);
-    cluster.ask(2, &["lease", "prefer", "default", "west"]);
+    cluster.run_json(2, &["lease", "prefer", "default", "west"]);
     let back = ["lease", "fail-back", "default", "--after", "2", "--ask", probe.url(), "--approved"];
-    cluster.ask(2, &back);
+    cluster.run_json(2, &back);
     cluster.start_again(0);
     probe.wait_for("somebody asks for west", |request| request["to"] == "west");
     let approve = ["lease", "approve", "default"];
-    assert!(cluster.ask_expecting_exit(2, &approve, 1).contains("OL-2078"));
+    assert!(cluster.run_expecting_exit(2, &approve, 1).contains("OL-2078"));
     probe.agrees(true);
-    cluster.ask_until(2, &["lease", "show", "default"], |lease| !lease["returning"].is_null());
+    cluster.poll_json(2, &["lease", "show", "default"], |lease| !lease["returning"].is_null());
     has_one_owner(&cluster, "east");
-    cluster.ask(2, &approve);
+    cluster.run_json(2, &approve);
     webhook.wait_for("it is back", |event| {
         is(event, "acquired", "west") && event["data"]["cause"] == "fail_back"
     });
@@ -121,15 +121,15 @@ fn stopping_site_hands_over_at_once_or_leaves_the_hub_unowned_if_failover_is_pau
     let mut webhook = Receiver::start();
     let mut cluster = Cluster::of_three_sites(webhook.url(), "10m");
     has_one_owner(&cluster, "west");
-    cluster.ask(1, &["lease", "prefer", "default", "east"]);
-    cluster.ask(1, &["lease", "pause-failover", "default", "--for", "1h"]);
+    cluster.run_json(1, &["lease", "prefer", "default", "east"]);
+    cluster.run_json(1, &["lease", "pause-failover", "default", "--for", "1h"]);
     cluster.stop(0);
     webhook.wait_for("nobody has it", |event| is(event, "unowned", "west"));
     cluster.start_again(0);
     webhook.wait_for("it is back", |event| is(event, "acquired", "west"));
     has_one_owner(&cluster, "west");
     wait_until_connected(&cluster);
-    cluster.ask(1, &["lease", "pause-failover", "default", "--for", "0"]);
+    cluster.run_json(1, &["lease", "pause-failover", "default", "--for", "0"]);
     let stopped = Instant::now();
     cluster.stop(0);
     let (at, event) = webhook.wait_for("another has it", |event| is(event, "acquired", "east"));

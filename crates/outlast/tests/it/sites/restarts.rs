@@ -11,7 +11,7 @@ fn wait_for_node(cluster: &Cluster, name: &str, is_wanted: impl Fn(&Value) -> bo
     let find = |list: &Value| {
         list["nodes"].as_array()?.iter().find(|it| it["name"] == name && is_wanted(it)).cloned()
     };
-    find(&cluster.ask_until(0, &["node", "list"], |list| find(list).is_some())).expect("it was just listed")
+    find(&cluster.poll_json(0, &["node", "list"], |list| find(list).is_some())).expect("it was just listed")
 }
 
 /// Restarts `n2` and returns its site. The new upgrade domain shows when it has registered again.
@@ -34,7 +34,7 @@ fn a_member_keeps_its_site_and_rejoins_under_its_name_after_losing_its_data() {
     assert_eq!(site_after_restart(&mut cluster, "u3", &["--site", "north"]), "north");
     assert_eq!(site_after_restart(&mut cluster, "u4", &[]), "north");
 
-    cluster.ask(0, &["instance", "start", "hello", "--id", "kept"]);
+    cluster.run_json(0, &["instance", "start", "hello", "--id", "kept"]);
     let old = wait_for_node(&cluster, "n2", |_| true);
     cluster.kill(1);
     std::fs::remove_dir_all(&data).expect("the directory is ours");
@@ -66,7 +66,7 @@ fn a_member_keeps_its_site_and_rejoins_under_its_name_after_losing_its_data() {
     assert_ne!(wait_for_node(&cluster, "n2", |_| true)["id"], old["id"]);
     wait_for_node(&cluster, "n2-replaced-2", |node| node["state"] == "draining");
     cluster.has_replaced("n2-replaced-2", 0);
-    cluster.ask(0, &["node", "decommission", "n2-replaced-2", "--force", "--yes"]);
+    cluster.run_json(0, &["node", "decommission", "n2-replaced-2", "--force", "--yes"]);
     cluster.kill(0);
-    cluster.ask_until(1, &["instance", "show", "kept"], |it| it["status"] == "pending");
+    cluster.poll_json(1, &["instance", "show", "kept"], |it| it["status"] == "pending");
 }

@@ -19,17 +19,17 @@ const HAND_OVERS: usize = 20;
 
 /// Starts an orchestration from the third site, and returns the time from `since` until it finishes.
 fn first_ends_after(cluster: &Cluster, since: Instant, id: &str) -> Duration {
-    cluster.ask(2, &["instance", "start", "hello", "--id", id]);
-    cluster.ask(2, &["instance", "wait", id]);
+    cluster.run_json(2, &["instance", "start", "hello", "--id", id]);
+    cluster.run_json(2, &["instance", "wait", id]);
     since.elapsed()
 }
 
 /// The pauses of handovers in both directions, in milliseconds, in ascending order.
 fn pauses(cluster: &Cluster) -> Vec<u64> {
     let sites = ["east", "west"].into_iter().cycle();
-    let mut epoch = cluster.ask(2, &["lease", "show", "default"])["epoch"].as_u64();
+    let mut epoch = cluster.run_json(2, &["lease", "show", "default"])["epoch"].as_u64();
     let hand_over = |to| {
-        let receipt: Value = cluster.ask(2, &["lease", "handover", "default", "--to", to]);
+        let receipt: Value = cluster.run_json(2, &["lease", "handover", "default", "--to", to]);
         assert_eq!(receipt["epoch_before"].as_u64(), epoch, "{receipt}");
         epoch = receipt["epoch"].as_u64();
         receipt["pause_ms"].as_u64().expect("it was checked")
@@ -58,7 +58,7 @@ fn downtime_of_a_site_change_is_measured() {
 
     let stopped = Instant::now();
     cluster.nodes[0].signal("TERM");
-    while cluster.ask(2, &["lease", "show", "default"])["owner"] != "east" {
+    while cluster.run_json(2, &["lease", "show", "default"])["owner"] != "east" {
         assert!(stopped.elapsed() < DEADLINE, "it has no owner");
     }
     eprintln!("clean stop: another site owned it after {:?}", stopped.elapsed());
@@ -75,9 +75,9 @@ fn downtime_of_a_site_change_is_measured() {
         cluster.has_leaders();
         let west = worker(&cluster, 0);
         if let Some(failure_timeout) = failure_timeout {
-            cluster.ask(2, &["lease", "silence", "default", failure_timeout]);
+            cluster.run_json(2, &["lease", "silence", "default", failure_timeout]);
         }
-        cluster.ask(2, &["lease", "handover", "default", "--to", "west", "--force"]);
+        cluster.run_json(2, &["lease", "handover", "default", "--to", "west", "--force"]);
         let killed = Instant::now();
         cluster.kill(0);
         let after = first_ends_after(&cluster, killed, id);
@@ -87,8 +87,8 @@ fn downtime_of_a_site_change_is_measured() {
     }
 
     let _south = worker(&cluster, 2);
-    cluster.ask(2, &["lease", "failure-timeout", "default", "0"]);
-    cluster.ask(2, &["lease", "follow-workers", "default", "on"]);
+    cluster.run_json(2, &["lease", "failure-timeout", "default", "0"]);
+    cluster.run_json(2, &["lease", "follow-workers", "default", "on"]);
     drop(east);
     let after = first_ends_after(&cluster, Instant::now(), "deserted");
     eprintln!("owner's worker killed: the first orchestration ended after {after:?}");

@@ -11,7 +11,7 @@ use crate::server::UNAVAILABLE;
 
 /// Each partition has a witness on the last node, which leads none.
 fn has_witness(cluster: &Cluster) {
-    let listed = cluster.ask(2, &["partition", "list", "default"]);
+    let listed = cluster.run_json(2, &["partition", "list", "default"]);
     for partition in listed["partitions"].as_array().expect("a list") {
         let replicas = partition["replicas"].as_array().cloned().unwrap_or_default();
         let witnesses: Vec<&Value> = replicas.iter().filter(|replica| replica["witness"] == true).collect();
@@ -26,7 +26,7 @@ fn orders_finish_once_whichever_of_two_sites_is_killed() {
     let webhook = Receiver::start();
     let mut cluster = Cluster::of_two_sites_and_a_witness(webhook.url(), "2s");
     has_witness(&cluster);
-    let refused = cluster.ask_expecting_exit(2, &["lease", "handover", "default", "--to", "third"], 1);
+    let refused = cluster.run_expecting_exit(2, &["lease", "handover", "default", "--to", "third"], 1);
     assert!(refused.contains("OL-2065"), "{refused}");
     let mut shop = Shop::open(&cluster, (0, 2));
     let standby = Program::start(&mut orders(&cluster, "worker", 1));
@@ -50,7 +50,7 @@ fn permanently_lost_site_is_replaced_although_the_witness_is_full() {
     let third =
         &[(SITE, "third"), ("OUTLAST_NODE__WITNESS", "true"), ("OUTLAST_NODE__WITNESS_BYTES_MAX", "1MiB")];
     let mut cluster = Cluster::of_each(&[&[(SITE, "west")], &[(SITE, "east")], third]);
-    cluster.ask(0, &["hub", "create", "default", "--partitions", "1"]);
+    cluster.run_json(0, &["hub", "create", "default", "--partitions", "1"]);
     let input = format!("{:?}", "x".repeat(50_000));
     let starts = |cluster: &Cluster, number: usize| {
         let start = ["instance", "start", "order", "--id", &number.to_string(), "--input", &input];
@@ -58,21 +58,21 @@ fn permanently_lost_site_is_replaced_although_the_witness_is_full() {
     };
     assert!(starts(&cluster, 0));
     cluster.kill(1);
-    cluster.ask_until(0, &["partition", "list", "default"], |listed| listed["partitions"][0]["leader"] == 1);
+    cluster.poll_json(0, &["partition", "list", "default"], |listed| listed["partitions"][0]["leader"] == 1);
     let refused = (1..40).find(|number| !starts(&cluster, *number)).expect("a witness has its limit");
     assert!(refused > 10, "only {refused} were taken");
-    cluster.ask_until(2, &["status"], |status| {
+    cluster.poll_json(2, &["status"], |status| {
         status["warnings"].as_array().is_some_and(|all| all.iter().any(|it| it["code"] == "OL-4011"))
     });
     // Reads still work.
-    cluster.ask(0, &["instance", "show", "1"]);
+    cluster.run_json(0, &["instance", "show", "1"]);
     cluster.add_with(&[(SITE, "east")]);
     cluster.does_without("n2", 0);
     // More than the witness could hold without compacting. The rejected start was not applied.
     assert!((refused..50).all(|number| starts(&cluster, number)));
     cluster.kill(0);
     let has_all = |listed: &Value| listed["instances"].as_array().is_some_and(|all| all.len() == 50);
-    cluster.ask_until(3, &["instance", "list", "--limit", "100"], has_all);
+    cluster.poll_json(3, &["instance", "list", "--limit", "100"], has_all);
 }
 
 #[test]
@@ -80,9 +80,9 @@ fn witness_replaces_a_permanently_lost_node() {
     let mut cluster = Cluster::of_three_with(&[]);
     cluster.is_at_rest();
     cluster.kill(2);
-    cluster.ask(0, &["instance", "start", "order", "--id", "since"]);
+    cluster.run_json(0, &["instance", "start", "order", "--id", "since"]);
     cluster.add_with(&[("OUTLAST_NODE__WITNESS", "true")]);
     cluster.does_without("n3", 0);
     cluster.kill(0);
-    cluster.ask_until(1, &["instance", "show", "since"], |shown| shown["id"] == "since");
+    cluster.poll_json(1, &["instance", "show", "since"], |shown| shown["id"] == "since");
 }

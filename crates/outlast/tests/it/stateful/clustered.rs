@@ -22,9 +22,9 @@ async fn on_data_loss(ctx: Context, receipt: Value) -> Result<String, Failure> {
 #[test]
 fn transactions_survive_leader_kills_and_a_volatile_hub_recovers_after_restarts() {
     let (mut cluster, runtime) = (Cluster::of_each(&[SETTINGS; 3]), Runtime::new().unwrap());
-    cluster.ask(0, &words("hub create bank --partitions 1"));
-    cluster.ask(0, &words("hub create cache --partitions 1 --volatile"));
-    cluster.ask(0, &words("recovery policy cache --handler bank/on_data_loss"));
+    cluster.run_json(0, &words("hub create bank --partitions 1"));
+    cluster.run_json(0, &words("hub create cache --partitions 1 --volatile"));
+    cluster.run_json(0, &words("recovery policy cache --handler bank/on_data_loss"));
     let cache = store(&cluster, "cache");
     runtime.block_on(put(&cache.partition(0), "first"));
     let keys = || {
@@ -47,22 +47,22 @@ fn transactions_survive_leader_kills_and_a_volatile_hub_recovers_after_restarts(
         settled(&cluster, "cache", |it| it["replica"] != old["replica"]);
     }
     cluster
-        .ask_until(0, &words("recovery list"), |it| it["recoveries"].as_array().is_some_and(Vec::is_empty));
+        .poll_json(0, &words("recovery list"), |it| it["recoveries"].as_array().is_some_and(Vec::is_empty));
 
     restart_together(&mut cluster, &[1, 2]);
     let handler = Worker::new(cluster.grpc(0)).task_hub("bank").orchestration(on_data_loss);
     let handler = runtime.block_on(async { handler.start() }).unwrap();
-    cluster.ask_until(0, &words("--hub bank instance list --custom-status possible"), |it| {
+    cluster.poll_json(0, &words("--hub bank instance list --custom-status possible"), |it| {
         it["instances"][0]["id"] == "recovery-1"
     });
     runtime.block_on(put(&cache.clone().repairing(1).partition(0), "repaired"));
-    cluster.ask(0, &words("--hub bank instance raise recovery-1 decision --data \"keep\""));
+    cluster.run_json(0, &words("--hub bank instance raise recovery-1 decision --data \"keep\""));
     let receipt = finished_recovery(&cluster, 1);
     assert_eq!([&receipt["trigger"], &receipt["decided_by"]], ["volatile_hub", "data_loss_handler"]);
     assert_eq!(keys(), ["first", "repaired"]);
     runtime.block_on(handler.stop());
 
-    cluster.ask(0, &words("recovery policy cache --handler none"));
+    cluster.run_json(0, &words("recovery policy cache --handler none"));
     restart_together(&mut cluster, &[0, 1, 2]);
     assert_eq!(finished_recovery(&cluster, 2)["data_loss"], "certain");
     runtime.block_on(put(&cache.partition(0), "fresh"));
@@ -88,7 +88,7 @@ fn replicas(partition: &Value) -> &[Value] {
 
 /// Waits until the hub's partition has a leader and three current voters, all of which are `accepted`.
 fn settled(cluster: &Cluster, hub: &str, accepted: impl Fn(&Value) -> bool) -> Value {
-    cluster.ask_until(0, &["partition", "show", hub, "0"], |partition| {
+    cluster.poll_json(0, &["partition", "show", hub, "0"], |partition| {
         let voters = partition["voters"].as_array().cloned().unwrap_or_default();
         let is_ready = |it: &&Value| voters.contains(&it["replica"]) && it["lag"] == 0 && accepted(it);
         partition["leader"].is_u64()
@@ -106,5 +106,5 @@ fn finished_recovery(cluster: &Cluster, id: u32) -> Value {
     let find = |list: &Value| {
         list["recoveries"].as_array()?.iter().find(|it| it["id"] == id && it["stage"] == "done").cloned()
     };
-    find(&cluster.ask_until(0, &words("recovery list"), |list| find(list).is_some())).expect("it was found")
+    find(&cluster.poll_json(0, &words("recovery list"), |list| find(list).is_some())).expect("it was found")
 }

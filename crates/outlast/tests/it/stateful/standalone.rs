@@ -147,13 +147,13 @@ fn the_two_services_of_the_sample_agree_after_either_is_restored() {
     let before = jiff::Timestamp::now();
     for (number, (hub, service)) in (41_u64..).zip(&mut services) {
         run(&server, "--hub generator queue enqueue requests {}");
-        server.ask_until(&words("--hub recorder dictionary get numbers last"), |it| it["value"] == number);
+        server.poll_json(&words("--hub recorder dictionary get numbers last"), |it| it["value"] == number);
         run(&server, &format!("backup create {hub}"));
         let diff = run(&server, &format!("backup diff {hub} --at {before}"));
         assert_eq!(diff["collections"]["samples"][0]["id"], "partition 0 dictionary numbers", "{diff}");
         run(&server, &format!("hub restore {hub} --at {before} --replace --yes"));
         let last = format!("--hub {hub} dictionary get numbers last");
-        server.ask_until(&words(&last), |it| it["value"] == 40);
+        server.poll_json(&words(&last), |it| it["value"] == 40);
         assert_eq!(run(&server, &format!("--hub {hub} queue peek kept"))["value"], 7);
         run(&server, &format!("hub thaw {hub} --yes"));
         service.wait_for_lines(1, &format!("agreed on {number} after data loss"));

@@ -40,18 +40,18 @@ fn newer() -> Command {
 }
 
 /// The cluster version recorded in a data directory. Version 3 recorded none.
-fn edition_in(data: &Path) -> u32 {
+fn cluster_version_in(data: &Path) -> u32 {
     let format = std::fs::read_to_string(data.join("log/format")).expect("the node has a WAL");
     format.trim().split_once(", edition ").map_or(3, |(_, number)| number.parse().expect("a number"))
 }
 
 /// The highest cluster version of a binary, which a standalone node adopts at startup.
-fn edition_of(mut binary: Command) -> u32 {
+fn cluster_version_of(mut binary: Command) -> u32 {
     let scratch = Scratch::new();
     let data = scratch.join("data");
     let program = Program::start(binary.args(["serve", "--data"]).arg(&data).envs(ANY_PORTS));
     assert!(Server::ready(&data, program).stop().success());
-    edition_in(&data)
+    cluster_version_in(&data)
 }
 
 /// The cluster and its workload. Nodes are identified by index: 0 is `n1`.
@@ -62,7 +62,7 @@ struct Upgrade {
 
 impl Upgrade {
     /// Runs a command against the first node, and returns its JSON or its error text.
-    fn ask(&self, mut binary: Command, line: &str) -> Result<Value, String> {
+    fn run_json(&self, mut binary: Command, line: &str) -> Result<Value, String> {
         let server = self.cluster.nodes[0].server().http();
         binary.args(["--server", &server, "--quiet", "-o", "json"]).args(line.split(' '));
         let mut program = Program::start(&mut binary);
@@ -85,7 +85,7 @@ impl Upgrade {
     fn lead(&mut self, node: usize) {
         for partition in 0..PARTITIONS {
             let line = format!("partition move-leader default {partition} --to n{}", node + 1);
-            until(|| self.ask(older(), &line));
+            until(|| self.run_json(older(), &line));
         }
         self.work.begin();
     }
@@ -94,12 +94,12 @@ impl Upgrade {
     fn copy(&mut self, partition: usize, from: usize, to: usize) {
         self.lead(from);
         let show = format!("partition show default {partition}");
-        let before = until(|| self.ask(older(), &show))["version"].as_u64().expect("a version");
+        let before = until(|| self.run_json(older(), &show))["version"].as_u64().expect("a version");
         let received = self.snapshot_bytes(to);
         let rebuild = format!("partition rebuild default {partition} --on n{} --yes", to + 1);
-        until(|| self.ask(older(), &rebuild));
+        until(|| self.run_json(older(), &rebuild));
         until(|| {
-            let shown = self.ask(older(), &show)?;
+            let shown = self.run_json(older(), &show)?;
             let replicas = shown["replicas"].as_array().into_iter().flatten();
             let votes =
                 |it: &&Value| shown["voters"].as_array().is_some_and(|all| all.contains(&it["replica"]));
@@ -118,7 +118,7 @@ impl Upgrade {
     }
 
     fn editions(&self) -> Vec<u32> {
-        self.cluster.nodes.iter().map(|node| edition_in(&node.data)).collect()
+        self.cluster.nodes.iter().map(|node| cluster_version_in(&node.data)).collect()
     }
 
     /// Advances each partition past a consistency check, whose digests cover everything applied so far.
@@ -126,7 +126,7 @@ impl Upgrade {
         let mut ids = BTreeMap::new();
         for number in 0..100 {
             let id = format!("{name}-{number}");
-            let found = until(|| self.ask(newer(), &format!("partition resolve default {id}")));
+            let found = until(|| self.run_json(newer(), &format!("partition resolve default {id}")));
             ids.insert(found["partitions"][0]["partition"].as_u64().expect("a partition"), id);
             if ids.len() == PARTITIONS {
                 return self.work.write_entries(&ids.into_values().collect::<Vec<_>>(), COMPARED_EVERY);
@@ -153,7 +153,7 @@ fn is_sound(cluster: &mut Cluster) {
 
 #[test]
 fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
-    let (from, to) = (edition_of(older()), edition_of(newer()));
+    let (from, to) = (cluster_version_of(older()), cluster_version_of(newer()));
     assert!(to == from || to == from + 1, "cluster version {from} cannot be upgraded directly to {to}");
     let cluster = Cluster::of_three_with(&[
         ("OUTLAST_PLACEMENT__REPLACE_AFTER", "10m"),

@@ -101,7 +101,7 @@ impl Work {
     }
 
     /// Retries a call until it gets a response. `number` selects the node.
-    fn ask<T>(&self, number: usize, call: impl AsyncFn(&Client) -> Result<T, Error>) -> T {
+    fn run_json<T>(&self, number: usize, call: impl AsyncFn(&Client) -> Result<T, Error>) -> T {
         let client = &self.clients[number % self.clients.len()];
         until(move || self.runtime.block_on(call(client)).map_err(|error| error.to_string()))
     }
@@ -112,7 +112,7 @@ impl Work {
         for number in first..first + ORDERS {
             let id = format!("order-{number}");
             let note = if number == first { id.repeat(LARGE_BYTES / id.len()) } else { id.clone() };
-            self.ask(number, async |client| is_there(client.start(order, &note).id(&id).await));
+            self.run_json(number, async |client| is_there(client.start(order, &note).id(&id).await));
             self.orders.push((id, note));
         }
     }
@@ -121,9 +121,9 @@ impl Work {
     pub(super) fn keeps_a_trace(&mut self) -> bool {
         self.probes += 1;
         let key = self.probes.to_string();
-        self.ask(0, async |client| client.signal_traced::<Probe>(&key, TRACE, None).look().await);
+        self.run_json(0, async |client| client.signal_traced::<Probe>(&key, TRACE, None).look().await);
         until(|| {
-            let probe = self.ask(0, async |client| client.entity::<Probe>(&key).await);
+            let probe = self.run_json(0, async |client| client.entity::<Probe>(&key).await);
             probe.map(|it| it.state.is_traced).ok_or_else(|| "the signal is not done yet".to_owned())
         })
     }
@@ -133,10 +133,10 @@ impl Work {
         // A turn and an outcome for each step.
         let count = entries.div_ceil(2);
         for (number, id) in ids.iter().enumerate() {
-            self.ask(number, async |client| is_there(client.start(steps, count).id(id).await));
+            self.run_json(number, async |client| is_there(client.start(steps, count).id(id).await));
         }
         for (number, id) in ids.iter().enumerate() {
-            let ended = self.ask(number, async |client| client.handle(steps, id).wait(DEADLINE).await);
+            let ended = self.run_json(number, async |client| client.handle(steps, id).wait(DEADLINE).await);
             assert_eq!(ended, Ended::Completed(count), "{id}");
         }
     }
@@ -144,17 +144,17 @@ impl Work {
     /// Pays all orders. Each must finish once, with its input, after two visits to the till.
     pub(crate) fn finish(mut self) {
         for (number, (id, _)) in self.orders.iter().enumerate() {
-            self.ask(number, async |client| client.raise(id, PAID, 100_u32).await);
+            self.run_json(number, async |client| client.raise(id, PAID, 100_u32).await);
         }
         for (number, (id, note)) in self.orders.iter().enumerate() {
-            let ended = self.ask(number, async |client| client.handle(order, id).wait(DEADLINE).await);
+            let ended = self.run_json(number, async |client| client.handle(order, id).wait(DEADLINE).await);
             assert_eq!(ended, Ended::Completed((STEPS + 100, note.clone())), "{id}");
-            let history = self.ask(number, async |client| client.history(id).await);
+            let history = self.run_json(number, async |client| client.history(id).await);
             for kind in ["ExecutionStarted", "SubOrchestrationInstanceCompleted", "ExecutionCompleted"] {
                 assert_eq!(history.iter().filter(|it| it.kind == kind).count(), 1, "{kind} of {id}");
             }
         }
-        let till = self.ask(0, async |client| client.entity::<Till>(TILL).await);
+        let till = self.run_json(0, async |client| client.entity::<Till>(TILL).await);
         assert_eq!(till.map(|it| it.state.count), Some(2 * self.orders.len()));
         for worker in self.workers.drain(..) {
             self.runtime.block_on(worker.stop());

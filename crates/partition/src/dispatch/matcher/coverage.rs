@@ -43,10 +43,10 @@ pub struct WorkerCoverage {
     /// Result: the partition's commit position.
     #[prost(message, optional, tag = "10")]
     pub committed: Option<LogPosition>,
-    /// Asks about work item sizes instead. An edition 4 leader drops it.
+    /// Asks about work item sizes instead. A cluster version 4 leader drops it.
     #[prost(message, optional, tag = "130")]
     pub size: Option<SizeCheck>,
-    /// Asks for the work available to the site and app instead. An edition 5 leader drops it.
+    /// Asks for the work available to the site and app instead. A cluster version 5 leader drops it.
     #[prost(message, optional, tag = "140")]
     pub backlog: Option<WorkCounts>,
 }

@@ -138,12 +138,12 @@ super::codes! { PEER_CODES
         "Its replicas are unavailable. After `placement.replace_after`, they are rebuilt on other eligible nodes, unless at least half of all nodes are unresponsive."
         "Restart the node, or repair its network or disk. If it is permanently lost and `outlast recovery status` shows no quorum loss, wait for its replicas to be replaced, then run `outlast node remove --force`. A three-node cluster needs a new node first; `outlast cluster plan` lists replicas without a destination."
     }
-    Warning CATALOG_NOT_KEPT "OL-5034" "catalog cache is unwritable or corrupt" {
+    Warning CATALOG_NOT_CACHED "OL-5034" "catalog cache is unwritable or corrupt" {
         "The node caches task hubs and nodes in `DATA_DIR/cluster/catalog` so that it can start while the catalog has no quorum. This file cannot be written or is corrupt."
         "There is no immediate effect. After a restart, the node would open no task hubs until it reaches the catalog."
         "Check the disk. The node rewrites the file at the next catalog change and at startup."
     }
-    Error EDITION_NOT_NOTED "OL-5039" "cluster version cannot be persisted" {
+    Error CLUSTER_VERSION_NOT_PERSISTED "OL-5039" "cluster version cannot be persisted" {
         "All nodes support a newer cluster version, but this node cannot write it to `DATA_DIR/log/format`. It must do so before accepting newer entries, to stop older releases from opening its data."
         "No data is lost. The node's replicas stay out of their Raft groups until the write succeeds."
         "Check the disk, and free space if it is full. A cluster member resumes automatically. A single-node deployment keeps working and retries at its next start."

@@ -96,7 +96,7 @@ pub struct AuxiliaryWorkloads {
     /// The number of the newest report that the catalog is known to have accepted.
     noted: u64,
     /// The cluster version.
-    edition: u32,
+    cluster_version: u32,
 }
 
 impl AuxiliaryWorkloads {
@@ -110,7 +110,7 @@ impl AuxiliaryWorkloads {
             next: 0,
             holders: singletons::Holders::default(),
             noted: 0,
-            edition: setup.first_edition().edition(),
+            cluster_version: setup.first_cluster_version().cluster_version(),
         }
     }
 

@@ -4,7 +4,7 @@
 //! EntriesAreKnown: no entry is written that some node would not understand. All nodes run the
 //! current code, and the catalog's part in the raise is not simulated.
 
-use engine::catalog::EDITION;
+use engine::catalog::CLUSTER_VERSION;
 use engine::id::PartitionId;
 use engine::partition::command::{Command, Entry, Purge, PurgeFilter};
 use partition::messages::{LogOutput, Request};
@@ -33,7 +33,7 @@ fn since(command: &Command) -> u32 {
 
 impl Setup {
     /// The cluster version that a starting process assumes.
-    pub fn first_edition(&self) -> Agreed {
+    pub fn first_cluster_version(&self) -> Agreed {
         if AuxiliaryOp::of(self).contains(&AuxiliaryOp::Upgrade) {
             Agreed::not_yet()
         } else {
@@ -46,14 +46,14 @@ impl World {
     /// Advances the upgrade while a client purges by filter.
     pub(super) fn upgrade(&mut self) {
         let auxiliary = &mut self.auxiliary;
-        if auxiliary.edition < EDITION && auxiliary.random.chance(80) {
+        if auxiliary.cluster_version < CLUSTER_VERSION && auxiliary.random.chance(80) {
             self.marks.reach("edition raised");
-            auxiliary.edition += 1;
+            auxiliary.cluster_version += 1;
         }
         let processes = self.nodes.iter().filter_map(|machine| machine.process.as_ref());
         processes
             .filter(|_| auxiliary.random.chance(300))
-            .for_each(|it| it.edition.raise_to(auxiliary.edition));
+            .for_each(|it| it.cluster_version.raise_to(auxiliary.cluster_version));
         if auxiliary.random.chance(200) {
             let only = Some(PurgeFilter::default());
             let purge = Purge { instance: "nobody".to_owned(), only, ..Purge::default() };
@@ -62,8 +62,8 @@ impl World {
     }
 
     /// Checks EntriesAreKnown on a replica's log outputs, and marks joined turns.
-    pub(crate) fn check_editions(&mut self, outputs: &[LogOutput]) -> Result<(), Violation> {
-        let cluster_version = self.auxiliary.edition;
+    pub(crate) fn check_cluster_versions(&mut self, outputs: &[LogOutput]) -> Result<(), Violation> {
+        let cluster_version = self.auxiliary.cluster_version;
         for record in outputs.iter().flat_map(|output| &output.records) {
             let Record::Entries { entries, .. } = record else { continue };
             for command in entries.iter().filter_map(|it| Entry::decode(proposed(it)?).ok()?.command) {

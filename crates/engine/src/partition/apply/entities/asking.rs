@@ -143,7 +143,7 @@ fn operation(state: &State, id: &EntityId, kind: EventKind) -> MessageBody {
 }
 
 fn send_signal(state: &mut State, signal: &EntityOperationSignaled) -> Loaded<()> {
-    let Ok(id) = target(state.edition, signal.target_instance_id.as_ref()) else { return Ok(()) };
+    let Ok(id) = target(state.cluster_version, signal.target_instance_id.as_ref()) else { return Ok(()) };
     let message = operation(state, &id, EventKind::EntityOperationSignaled(signal.clone()));
     state.send(id.as_instance(), message)
 }
@@ -161,7 +161,7 @@ fn send_call(
         ..call.clone()
     };
     instance.row.open_calls += u32::from(listener == Listener::Execution);
-    match target(state.edition, call.target_instance_id.as_ref()) {
+    match target(state.cluster_version, call.target_instance_id.as_ref()) {
         Ok(id) => {
             let message = operation(state, &id, EventKind::EntityOperationCalled(called.clone()));
             state.send(id.as_instance(), message)?;
@@ -219,7 +219,7 @@ fn open_section(
     request: &EntityLockRequested,
     way: LockRoute,
 ) -> Loaded<()> {
-    let Ok(entities) = lock_set(state.edition, request) else { return Ok(()) };
+    let Ok(entities) = lock_set(state.cluster_version, request) else { return Ok(()) };
     let entities: Vec<String> = entities.into_iter().collect();
     let id = request.critical_section_id.clone();
     let section = section_of(instance, &id);
@@ -280,7 +280,7 @@ fn release_one(state: &mut State, instance: &mut Instance, unlock: &EntityUnlock
     if !section.granted {
         return release_section(state, instance);
     }
-    let entity = canonical(state.edition, unlock.target_instance_id.as_ref());
+    let entity = canonical(state.cluster_version, unlock.target_instance_id.as_ref());
     let Some(position) = section.entities.iter().position(|held| *held == entity) else { return Ok(()) };
     section.entities.remove(position);
     if section.entities.is_empty() {
@@ -312,7 +312,7 @@ mod tests {
         let locked = |count: usize| {
             let ids = (0..count).map(|number| format!("@counter@{number}"));
             lock_set(
-                crate::catalog::EDITION,
+                crate::catalog::CLUSTER_VERSION,
                 &EntityLockRequested { lock_set: ids.collect(), ..EntityLockRequested::default() },
             )
         };

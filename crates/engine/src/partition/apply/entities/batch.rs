@@ -20,8 +20,8 @@ use crate::partition::state::entities::mailbox::{MailKind, caller_of, read_opera
 use crate::partition::state::entities::{AnsweredBatch, Entity};
 use crate::rows::Loaded;
 
-/// First edition in which a start by an entity may replace a finished instance. Only the sender checks it: once it uses
-/// the edition, every node that may host the receiver supports it.
+/// First cluster version in which a start by an entity may replace a finished instance. Only the sender checks it: once it uses
+/// the cluster version, every node that may host the receiver supports it.
 const REPLACING_SINCE: u32 = 4;
 
 pub(in crate::partition::apply) fn complete(
@@ -97,7 +97,9 @@ fn take(state: &mut State, entity: &mut Entity, command: &CompleteEntityBatch) -
 fn perform(state: &mut State, from: &EntityId, action: Option<&OperationActionKind>) -> Loaded<()> {
     match action {
         Some(OperationActionKind::Signal(operation)) => {
-            let Ok(target) = EntityId::parse_in(state.edition, &operation.entity) else { return Ok(()) };
+            let Ok(target) = EntityId::parse_in(state.cluster_version, &operation.entity) else {
+                return Ok(());
+            };
             if target == *from && state.is_stopped(from.as_str())? {
                 return Ok(());
             }
@@ -108,9 +110,9 @@ fn perform(state: &mut State, from: &EntityId, action: Option<&OperationActionKi
         Some(OperationActionKind::Start(start)) => {
             let execution = state.next_task().execution(from.as_str());
             let instance = if start.instance.is_empty() { &execution } else { &start.instance };
-            let Ok(target) = InstanceId::parse_in(state.edition, instance) else { return Ok(()) };
+            let Ok(target) = InstanceId::parse_in(state.cluster_version, instance) else { return Ok(()) };
             let instance = instance.clone();
-            let replaces_finished = start.replaces_finished && state.edition >= REPLACING_SINCE;
+            let replaces_finished = start.replaces_finished && state.cluster_version >= REPLACING_SINCE;
             let start =
                 StartDetached { instance, execution, replaces_finished, ..StartDetached::clone(start) };
             state.send(&target, MessageBody::StartDetached(start))

@@ -64,7 +64,9 @@ pub(super) fn receive(state: &mut State, operation: &EntityOperation) -> Loaded<
 
 /// Queues an operation in its entity's mailbox, or stores it until it is due.
 fn arrive(state: &mut State, operation: &EntityOperation, length_max: u32) -> Loaded<Arrival> {
-    let Ok(id) = EntityId::parse_in(state.edition, &operation.entity) else { return Ok(Arrival::Waits) };
+    let Ok(id) = EntityId::parse_in(state.cluster_version, &operation.entity) else {
+        return Ok(Arrival::Waits);
+    };
     if let Some(due) = due(&operation.event).filter(|due| *due > state.at) {
         state.schedule_operation(due, operation.clone());
         return Ok(Arrival::Waits);

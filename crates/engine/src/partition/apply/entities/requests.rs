@@ -87,7 +87,10 @@ mod tests {
         rows
     }
 
-    fn ask<T>(rows: &mut WorkingSet, act: impl Fn(&mut State) -> Result<T, Needs>) -> (T, Vec<MessageBody>) {
+    fn submit<T>(
+        rows: &mut WorkingSet,
+        act: impl Fn(&mut State) -> Result<T, Needs>,
+    ) -> (T, Vec<MessageBody>) {
         loop {
             let id = LogId { term: 1, index: 1 };
             let result = State::begin(rows, id, Timestamp::ZERO).and_then(|mut state| {
@@ -111,7 +114,7 @@ mod tests {
         let EntityOperation { entity, event } =
             operation(EventKind::EntityOperationSignaled(EntityOperationSignaled::default()));
         let command = SignalEntity { entity, request: None, event };
-        let of = |length| ask(&mut waiting(length), |state| signal(state, &command)).0;
+        let of = |length| submit(&mut waiting(length), |state| signal(state, &command)).0;
         assert_eq!(of(limits::MAILBOX_LENGTH_MAX - 1), Reply::Done);
         assert_eq!(of(limits::MAILBOX_LENGTH_MAX), Reply::Refused(Refusal::MailboxFull));
     }
@@ -125,7 +128,7 @@ mod tests {
         }));
         let inside = operation(EventKind::EntityOperationSignaled(EntityOperationSignaled::default()));
         let of = |operation: &EntityOperation, length| {
-            ask(&mut waiting(length), |state| super::super::receive(state, operation)).1
+            submit(&mut waiting(length), |state| super::super::receive(state, operation)).1
         };
         assert_eq!(of(&call, limits::MAILBOX_LENGTH_MAX - 1), []);
         let refused = of(&call, limits::MAILBOX_LENGTH_MAX);

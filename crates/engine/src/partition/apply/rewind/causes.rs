@@ -14,7 +14,7 @@ use crate::event::FailureDetails;
 /// The errors of a join in Java, JavaScript and .NET, which need not quote the failed steps.
 const JOIN_ERRORS: [&str; 3] = ["CompositeTaskFailedException", "AggregateError", "AggregateException"];
 
-/// The SDKs' reports of non-determinism, which survive wrapping. Changing either list needs a new edition.
+/// The SDKs' reports of non-determinism, which survive wrapping. Changing either list needs a new cluster version.
 const MISMATCH_TEXTS: [&str; 3] = [
     " previous execution called ",
     "Non-deterministic orchestrator detected",

@@ -17,7 +17,7 @@ use crate::partition::state::instances::Instance;
 use crate::partition::state::status::Status;
 use crate::rows::Loaded;
 
-/// First edition in which a rewind keeps an ambiguous failure.
+/// First cluster version in which a rewind keeps an ambiguous failure.
 const CAUTIOUS_SINCE: u32 = 4;
 
 /// The contents of the new execution.
@@ -61,9 +61,9 @@ impl Plan {
             return Ok(reset::plan(instance, history, inbox, &children, Point::Chosen(point)));
         }
         let passed = if command.all_failures { Passed::All } else { Passed::IfTheCause };
-        let passed = if state.edition >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };
+        let passed = if state.cluster_version >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };
         // No step caused this failure, and the code did not get to the events of its last turn.
-        if state.edition >= RESET_SINCE
+        if state.cluster_version >= RESET_SINCE
             && passed == Passed::IfTheCause
             && is_non_deterministic(&history)
             && let Some(last) = history.iter().rposition(|(_, event)| matches!(role(event), Role::TurnBegins))
@@ -77,7 +77,7 @@ impl Plan {
             }
             return Ok(Ok(Self { section, ..plan }));
         }
-        Ok(match unfail(history, &children, passed, state.edition) {
+        Ok(match unfail(history, &children, passed, state.cluster_version) {
             Ok(plan) if command.relock => Ok(Self { section: section::find(&plan), ..plan }),
             Ok(plan) if holds_locks(plan.history.iter().map(|(_, event)| event)) => {
                 Err(Obstacle::LostLocks.into())

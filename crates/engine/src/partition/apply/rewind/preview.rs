@@ -137,7 +137,7 @@ impl From<Blocked> for Refusal {
 pub fn preview(rows: &WorkingSet, command: &Rewind) -> Result<Preview, Needs> {
     let refused = |blocked| Ok(Preview { blocked: Some(blocked), ..Preview::default() });
     let mut state = State::begin(rows, LogId::default(), Timestamp::ZERO)?;
-    state.edition = RESET_SINCE;
+    state.cluster_version = RESET_SINCE;
     let Some(instance) = state.instance_named(&command.instance)? else {
         return refused(Blocked::from(Obstacle::NotFound));
     };

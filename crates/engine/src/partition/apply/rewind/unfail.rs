@@ -21,7 +21,7 @@ use crate::partition::command::RESET_SINCE;
 use crate::partition::state::children::ChildRow;
 use crate::partition::state::history::Audience;
 
-/// First edition in which a rewind recognises [`FinalTimers`].
+/// First cluster version in which a rewind recognises [`FinalTimers`].
 const FINAL_TIMERS_SINCE: u32 = 6;
 /// Length of the prefix by which a failure message is recognised inside another, which may be truncated.
 pub(super) const QUOTED_CHARS: usize = 100;
@@ -39,7 +39,7 @@ pub(super) enum Passed {
     IfTheCause,
     /// Always, at the caller's request.
     All,
-    /// The rule through edition 3: if it quotes any failure that caused no action, or an earlier rewind did not help.
+    /// The rule through cluster version 3: if it quotes any failure that caused no action, or an earlier rewind did not help.
     IfSuspected,
 }
 
@@ -150,16 +150,16 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    fn new(history: &History, children: &[ChildRow], passed: Passed, edition: u32) -> Self {
+    fn new(history: &History, children: &[ChildRow], passed: Passed, cluster_version: u32) -> Self {
         let with = |final_timers| {
-            let mut reading = read(history, children, final_timers, edition);
+            let mut reading = read(history, children, final_timers, cluster_version);
             if passed != Passed::IfSuspected {
                 reading.retries = retries::find(history, &reading);
             }
             reading
         };
         let plain = with(FinalTimers::default());
-        if edition >= FINAL_TIMERS_SINCE { with(FinalTimers::find(history, &plain)) } else { plain }
+        if cluster_version >= FINAL_TIMERS_SINCE { with(FinalTimers::find(history, &plain)) } else { plain }
     }
 
     /// The turn that contains a position.
@@ -183,7 +183,7 @@ pub(super) fn read(
     history: &History,
     children: &[ChildRow],
     final_timers: FinalTimers,
-    edition: u32,
+    cluster_version: u32,
 ) -> Reading {
     let turns = history.iter().enumerate().filter(|(_, (_, event))| matches!(role(event), Role::TurnBegins));
     let mut reading =
@@ -196,7 +196,7 @@ pub(super) fn read(
         match role(event) {
             _ if reading.final_timers.contains(at) => {}
             Role::Request(name) => {
-                let child = child_of(event, children, &mut next_child, edition);
+                let child = child_of(event, children, &mut next_child, cluster_version);
                 open.entry(name).or_default().push_back(reading.steps.len());
                 reading.steps.push(Step { asked: at, child, answered: None, standing: StepStatus::Open });
                 reading.asking.insert(turn);
@@ -226,11 +226,17 @@ fn close(reading: &mut Reading, step: Option<usize>, at: usize, status: StepStat
 }
 
 /// Children are listed in scheduling order, omitting those that were never created.
-fn child_of(event: &HistoryEvent, children: &[ChildRow], next: &mut usize, edition: u32) -> Option<usize> {
+fn child_of(
+    event: &HistoryEvent,
+    children: &[ChildRow],
+    next: &mut usize,
+    cluster_version: u32,
+) -> Option<usize> {
     let Some(EventKind::SubOrchestrationInstanceCreated(created)) = &event.kind else { return None };
     // An ended child's link keeps its action id when the removal of final timers lowers the event's.
-    let is_step =
-        |task: i32| task == event.event_id || (edition >= FINAL_TIMERS_SINCE && task > event.event_id);
+    let is_step = |task: i32| {
+        task == event.event_id || (cluster_version >= FINAL_TIMERS_SINCE && task > event.event_id)
+    };
     let is_match = |row: &ChildRow| row.child == created.instance_id && is_step(row.parent.task);
     let found = *next + children.get(*next..)?.iter().position(is_match)?;
     *next = found + 1;
@@ -242,15 +248,15 @@ pub(super) fn unfail(
     mut history: History,
     children: &[ChildRow],
     passed: Passed,
-    edition: u32,
+    cluster_version: u32,
 ) -> Result<Plan, Obstacle> {
-    let reading = Reading::new(&history, children, passed, edition);
+    let reading = Reading::new(&history, children, passed, cluster_version);
     let last = reading.turns.len().saturating_sub(1);
     let last_at = reading.turns.last().copied().unwrap_or(0);
     let mut gone: BTreeSet<usize> = BTreeSet::new();
     let (mut plan, mut awaited) = (Plan::default(), Vec::new());
-    let causes =
-        (edition >= RESET_SINCE && passed == Passed::IfTheCause).then(|| Causes::find(&history, &reading));
+    let causes = (cluster_version >= RESET_SINCE && passed == Passed::IfTheCause)
+        .then(|| Causes::find(&history, &reading));
     let asked_last = reading.asking.range(..last).next_back().copied().unwrap_or(0);
     let go_from = passed.go_from(&history, &reading, asked_last);
     for step in &reading.steps {

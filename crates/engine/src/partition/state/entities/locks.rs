@@ -18,7 +18,7 @@ use crate::partition::state::queue::ScanControl;
 use crate::partition::state::{State, keys};
 use crate::rows::{Loaded, Row};
 
-/// The first edition in which an entry skips at most one page of an entity's cancelled requests, however many messages
+/// The first cluster version in which an entry skips at most one page of an entity's cancelled requests, however many messages
 /// it has for that entity. Follow-up entries skip the rest.
 const ONE_PAGE_SINCE: u32 = 4;
 
@@ -95,7 +95,7 @@ impl State<'_> {
     /// Grants an unlocked entity to the lock request at the head of its mailbox, if any.
     pub(super) fn hand_on_lock(&mut self, entity: &mut Entity) -> Loaded<()> {
         self.lose_lock_by_mistake(entity)?;
-        if entity.row.advancing && self.edition >= ONE_PAGE_SINCE {
+        if entity.row.advancing && self.cluster_version >= ONE_PAGE_SINCE {
             return Ok(());
         }
         entity.row.advancing = false;
