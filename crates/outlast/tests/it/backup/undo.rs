@@ -139,18 +139,21 @@ fn replay_resubmits_the_requests_that_a_restore_rolled_back() {
 fn a_backup_problem_is_one_event_for_the_hub() {
     let BackedUp { server, store, scratch, .. } =
         BackedUp::start(4, settings([("OUTLAST_EVENTS__HUBS", "orders".to_owned())]));
-    let wait_for_events = |expected: &str| {
+    // A partition that heals itself may also report a gap, and its end.
+    let wait_for_events = |problems: &str, has_recovered: bool| {
         server.poll_json(&words("--hub orders events list"), |list| {
             let events = list["events"].as_array().into_iter().flatten();
-            events.filter_map(|it| it["type"].as_str()?.strip_prefix("outlast.backup.")).eq(words(expected))
+            let kinds = events.filter_map(|it| it["type"].as_str()?.strip_prefix("outlast.backup."));
+            (kinds.clone().next_back() == Some("recovered")) == has_recovered
+                && kinds.filter(|it| !["gap", "recovered"].contains(it)).eq(words(problems))
         })
     };
     std::fs::remove_file(&objects(&store, "pages")[0]).unwrap();
     refused(&server, "backup verify orders", "OL-6006");
-    wait_for_events("verification_failed");
+    wait_for_events("verification_failed", false);
     create(&server, "orders");
     run(&server, "backup verify orders");
-    wait_for_events("verification_failed recovered");
+    wait_for_events("verification_failed", true);
 
     // A file in place of the directory makes the uploads of every partition fail.
     let (data, moved_path) = (store.join("data"), scratch.join("aside"));
@@ -159,10 +162,10 @@ fn a_backup_problem_is_one_event_for_the_hub() {
     std::fs::write(&data, "").unwrap();
     server.signal("CONT");
     (0..8).for_each(|number| start(&server, "orders", &format!("late-{number}")));
-    wait_for_events("verification_failed recovered lagging");
+    wait_for_events("verification_failed lagging", false);
     server.signal("STOP");
     std::fs::remove_file(&data).unwrap();
     std::fs::rename(&moved_path, &data).unwrap();
     server.signal("CONT");
-    wait_for_events("verification_failed recovered lagging recovered");
+    wait_for_events("verification_failed lagging", true);
 }
