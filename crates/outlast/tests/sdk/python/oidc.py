@@ -3,6 +3,7 @@
 import base64
 import html
 import json
+import os
 import re
 import socket
 import ssl
@@ -154,7 +155,8 @@ def check_renewal(provider: Provider) -> None:
 def issue_tokens(provider: Provider) -> None:
     """Serves the Rust worker of the calling test: each line on stdin is a token's lifetime."""
     for seconds in sys.stdin:
-        print("token", provider.token(seconds=int(seconds)), flush=True)
+        # One write on a fresh line, because the node logs to the same pipe.
+        os.write(1, f"\ntoken {provider.token(seconds=int(seconds))}\n".encode())
 
 
 def check_explorer() -> None:

@@ -146,7 +146,8 @@ def drive():
         for line in sys.stdin:
             step, *arguments = line.split()
             getattr(shop, step)(*arguments)
-            print("done", line.strip(), flush=True)
+            # One write, so that no log line can split it.
+            os.write(1, f"done {line}".encode())
     finally:
         shop.closing.set()
 
