@@ -160,6 +160,8 @@ const FIELDS: &[Column<api::Entity>] = &[
     wide("PARTITION", |it, _| cell::plain(&it.partition)),
 ];
 
+const STOPPED: &str = "the entity is stopped: its signals to itself are discarded until it is resumed";
+
 const SIGNALS: &[Column<api::ScheduledSignal>] = &[
     column("OPERATION", |it, _| cell::plain(&it.operation)),
     column("DUE", |it, _| cell::plain(&it.due_at)),
@@ -179,6 +181,13 @@ impl Entity {
             Self::Show { id, local } => {
                 let entity = Client::of(global).send(local.apply(api::show_entity(hub, &id))).await?;
                 hint_age(entity.as_of.as_ref(), global);
+                // A stale read must not wait for the leader, and older servers lack this route.
+                if entity.as_of.is_none() {
+                    let signals = api::list_entity_signals(hub, &id, &api::SignalsQuery::default());
+                    if Client::of(global).send(signals).await.is_ok_and(|page| page.stopped) {
+                        global.hint(STOPPED);
+                    }
+                }
                 output::show(&entity, FIELDS, global)
             }
             Self::Signal(Signal { id, operation, data, at, queue }) => {
@@ -228,7 +237,7 @@ async fn signals(id: &str, global: &Global) -> Result<Exit, Failed> {
         }
     };
     if stopped {
-        global.hint("the entity is stopped: its signals to itself are discarded until it is resumed");
+        global.hint(STOPPED);
     }
     let mut list = Document::list("signals", rows);
     list.annotate("stopped", stopped);

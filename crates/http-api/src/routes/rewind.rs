@@ -3,6 +3,7 @@
 use api::{Reason, RewindPlan, RewindQuery, RewindStep, Rewound, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
+use engine::catalog::AdminOp;
 use engine::id::InstanceId;
 use engine::partition::command::{Command, RESET_SINCE, ResetPoint, Rewind};
 use engine::partition::effect::{Refusal, Reply};
@@ -77,11 +78,15 @@ async fn rewind(
     let reply = if is_dry {
         blocked.map_or(Reply::Unchanged, |it| Reply::Refused(it.into()))
     } else {
-        app.api.submit(path.hub, id.clone(), Command::Rewind(command)).await?
+        app.api.submit(path.hub.clone(), id.clone(), Command::Rewind(command)).await?
     };
     if let Reply::Refused(refusal) = reply {
         let blocked = blocked.filter(|it| Refusal::from(*it) == refusal);
         return Err(blocked.map_or_else(|| refused(refusal, &id), |it| explain(it, &id)));
+    }
+    if let Some(event) = to.filter(|_| reply == Reply::Done) {
+        let detail = format!("reset {:?} to event {event}", id.as_str());
+        app.note_or_log(AdminOp::Rewind, &path.hub, &detail).await.map_err(Problem::after_change)?;
     }
     let plan = preview.filter(|_| blocked.is_none()).map(|it| plan(it, to.is_some()));
     Ok(JsonBody(Rewound { schema: SCHEMA, id: id.to_string(), changed: reply == Reply::Done, plan }))
@@ -122,7 +127,12 @@ fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
     let mut detail = format!("cannot reset instance {:?}: {cause}", id.as_str());
     detail.extend(blocked.earlier.map(|event| format!("; the nearest valid event is {event} before it")));
     detail.extend(blocked.later.map(|event| format!(", or {event} after it")));
-    Problem::new(&codes::RESET_POINT_INVALID, detail)
+    let problem = Problem::new(&codes::RESET_POINT_INVALID, detail);
+    if blocked.earlier.is_some() {
+        problem
+    } else {
+        problem.with_next("Choose an event from `outlast instance history ID`.")
+    }
 }
 
 fn plan(preview: Preview, is_reset: bool) -> RewindPlan {
@@ -144,13 +154,13 @@ fn plan(preview: Preview, is_reset: bool) -> RewindPlan {
         }),
         repeats("entity").then(|| "Entity operations are not undone, so they take effect twice.".to_owned()),
         (is_reset && repeats("sub-orchestration")).then(|| {
-            "Sub-orchestrations that run again are terminated, and start from their beginning.".to_owned()
+            "Sub-orchestrations that run again are terminated, and start from their beginning without the external events that they received. To keep those, reset the sub-orchestration instead.".to_owned()
         }),
         (!unlocked.is_empty()).then(|| {
             format!("Its unfinished critical section is abandoned, which unlocks {}.", unlocked.join(", "))
         }),
         notified_parent
-            .map(|it| format!("Its parent {it:?} keeps the previous outcome unless it is rewound too.")),
+            .map(|it| format!("Its parent {it:?} keeps the previous outcome unless it is rewound too, or reset with `--to` if it has not failed.")),
         (!relocked.is_empty()).then(|| {
             format!("It locks {} again, which others may have used since it failed.", relocked.join(", "))
         }),

@@ -44,6 +44,7 @@ fn a_reset_replaces_the_history_that_a_worker_has_cached() {
     server.run_json(&["instance", "start", "lottery", "--id", "a", "--input", &input]);
     server.poll_json(&["instance", "show", "a"], |it| it["custom_status"] == json!([1, 2]));
     server.run_json(&["instance", "rewind", "a", "--to", "6", "--yes"]);
+    server.poll_json(&["audit", "list"], |log| log.to_string().contains("to event 6"));
     server.run_json(&["instance", "raise", "a", "close", "--data", "0"]);
     assert_eq!(server.run_json(&["instance", "wait", "a"])["output"], json!([1, 3]));
 }
