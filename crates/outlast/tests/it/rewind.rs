@@ -25,8 +25,8 @@ async fn draw(_ctx: ActivityContext, step: u32) -> Result<u32, Failure> {
 
 #[orchestration]
 async fn lottery(ctx: Context, _padding: String) -> Result<(u32, u32), Failure> {
-    let drawn = (ctx.call(draw, &1).await?, ctx.call(draw, &1).await?);
-    ctx.set_custom_status(&drawn);
+    let drawn = (ctx.call(draw, 1).await?, ctx.call(draw, 1).await?);
+    ctx.set_custom_status(drawn);
     ctx.wait_event::<u32>("close").await?;
     Ok(drawn)
 }

@@ -6,7 +6,6 @@ use clap::builder::NonEmptyStringValueParser;
 /// All given conditions must match. Empty text is rejected where an unset shell variable would select everything.
 #[derive(Debug, Args)]
 #[group(id = "filter", multiple = true)]
-#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(super) struct Filter {
     /// Only these statuses, comma-separated: pending, running, suspended, completed, failed, terminated,
     /// stuck, held

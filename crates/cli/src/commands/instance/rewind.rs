@@ -16,7 +16,6 @@ use crate::output::{self, Column, Document, cell, column};
 #[command(mut_arg("dry_run", |arg| {
     arg.conflicts_with(Resettable::<clap::Id>::Reset).help("Only list what would run again or, with a filter, count the instances")
 }))]
-#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct Rewind {
     #[command(flatten)]
     targets: Targets,
