@@ -178,6 +178,7 @@ impl Script {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn command(&mut self, words: &Words, line: &str) -> Command {
         let instance = words.id().to_owned();
         let request = request(words);

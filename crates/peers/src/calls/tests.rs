@@ -340,6 +340,7 @@ fn meta() -> Meta {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one value of each kind")]
 fn answers() -> Vec<QueryResult> {
     let tasks = OpenTasks { activities: 1, children: 2, timers: 3, calls: 4, locks: 5 };
     let reason = || "why".to_owned();

@@ -13,10 +13,13 @@ use runtime::transport::frame::{Kind, LeaderAnnouncement, RunningWork};
 use crate::gateway::Gateway;
 use crate::routing::Key;
 
+/// Node, worker and partition.
+type Reporter = (NodeId, u64, u32);
+
 #[derive(Debug, Default)]
 pub(super) struct Takeovers {
-    /// Reported work by node, worker and partition, and whether its report was exact. Dropping it redelivers it.
-    inherited: Mutex<BTreeMap<(NodeId, u64, u32), (WorkerStream, bool)>>,
+    /// Reported work, and whether its report was exact. Dropping it redelivers it.
+    inherited: Mutex<BTreeMap<Reporter, (WorkerStream, bool)>>,
     results: Mutex<BTreeMap<Key, Arc<ResultsInFlight>>>,
     /// Nodes that have announced a graceful shutdown.
     leaving: Mutex<BTreeSet<NodeId>>,

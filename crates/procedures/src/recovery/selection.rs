@@ -219,7 +219,8 @@ mod tests {
             let part = PartitionRecovery::planned(0, Selection { from_archive, ..Selection::default() });
             let job =
                 RecoveryJob { trigger: trigger.into(), partitions: vec![part], ..RecoveryJob::default() };
-            must_wait(&job, &[Selection { loss: loss.into(), ..Selection::default() }])
+            let outage = Error::Unavailable("timeout".into()).into();
+            must_wait(&job, &[Selection { loss: loss.into(), ..Selection::default() }], &outage)
         };
         assert!(waits(Trigger::Automatic, false, Loss::Possible));
         assert!(waits(Trigger::Operator, true, Loss::Possible));

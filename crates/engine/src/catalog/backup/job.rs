@@ -34,6 +34,7 @@ pub struct CutPoint {
 
 /// The backup from which a hub was restored.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct Origin {
     /// Lineage of the restored hub; above that of its source.
     #[prost(uint64, tag = "1")]

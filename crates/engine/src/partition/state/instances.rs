@@ -194,6 +194,7 @@ pub(crate) struct Instance {
 
 /// The part of a status that counts and indexes depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 struct Counted {
     name: StatusName,
     is_stuck: bool,
