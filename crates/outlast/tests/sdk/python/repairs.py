@@ -10,10 +10,9 @@ import threading
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 
+from checks import TIMEOUT
 from durabletask import client, task, worker
 from durabletask.entities import EntityInstanceId
-
-from checks import TIMEOUT
 from entities import eventually
 
 GRPC, HTTP, BINARY = sys.argv[1:]
