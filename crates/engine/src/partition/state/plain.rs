@@ -25,7 +25,8 @@ impl Row for InstanceRow {
     fn plain_len(&self) -> Option<usize> {
         // A held or finished instance is unlikely to change again, and is smaller encoded.
         let is_active = matches!(self.status, Some(Status::Pending(_) | Status::Running(_)));
-        if !is_active || self.section.is_some() || !self.deferred_activities.is_empty() {
+        if !is_active || self.hold.is_some() || self.section.is_some() || !self.deferred_activities.is_empty()
+        {
             return None;
         }
         let mut length = FIXED_BYTES + plain_len([self.name.as_str(), self.execution.as_str()])?;
