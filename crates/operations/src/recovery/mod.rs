@@ -26,7 +26,6 @@ pub use missed::missed;
 pub use parked::{parked_messages, resolve_parked};
 pub use plan::{Plan, plan, start};
 pub use policy::{describe_policy, plan_policies, set_policy};
-pub(crate) use receipt::plan_again;
 pub use receipt::receipt;
 pub use relations::broken_relations;
 pub use runner::spawn;

@@ -10,6 +10,7 @@ use engine::recovery::Loss;
 use node::catalog::layout::Layout;
 
 use super::Plan;
+use crate::admin::diagnosis::plan_again;
 
 impl Plan {
     /// The plan as the operator reviews it.
@@ -101,17 +102,6 @@ fn missing_node(job: &RecoveryJob, layout: &Layout) -> Option<String> {
     let down =
         job.unsealed().chain(founders).find(|node| job.is_founding() && layout.absent.is_silent(*node))?;
     Some(format!("waiting for {}, which is unreachable", node_name(layout, down.0)))
-}
-
-/// The command whose plan takes over from a job, with the choices that the job was started with.
-pub(crate) fn plan_again(job: &RecoveryJob) -> String {
-    let mut command = format!("outlast partition recover {}", job.name);
-    command.extend(job.partitions.iter().map(|it| format!(" {}", it.partition)));
-    // An offline recovery has expelled its dead nodes, and lists none as lost.
-    let dead = job.lost.iter().zip(&job.lost_nodes).filter(|(id, _)| job.dead.contains(id));
-    command.extend(dead.map(|(_, name)| format!(" --dead {}", api::shell_word(name))));
-    command.extend(job.accept_single_copy.then_some(" --accept-single-copy"));
-    command
 }
 
 fn next_step(job: &RecoveryJob, is_blocked: bool) -> Option<String> {

@@ -157,7 +157,7 @@ fn of_recovery(job: &RecoveryJob) -> NextStep {
         );
         (state, format!("outlast recovery decide {hub} keep"))
     } else if job.stage() == RecoveryStage::AwaitingApproval {
-        ("needs a new plan".to_owned(), crate::recovery::plan_again(job))
+        ("needs a new plan".to_owned(), super::plan_again(job))
     } else {
         ("is running".to_owned(), format!("outlast recovery show {id}"))
     };

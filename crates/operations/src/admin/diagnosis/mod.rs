@@ -132,3 +132,14 @@ fn open_recovery(job: &RecoveryJob) -> OpenRecovery {
         decision_pending: job.stage() == RecoveryStage::AwaitingDecision,
     }
 }
+
+/// The command whose plan takes over from a job, with the choices that the job was started with.
+pub(crate) fn plan_again(job: &RecoveryJob) -> String {
+    let mut command = format!("outlast partition recover {}", job.name);
+    command.extend(job.partitions.iter().map(|it| format!(" {}", it.partition)));
+    // An offline recovery has expelled its dead nodes, and lists none as lost.
+    let dead = job.lost.iter().zip(&job.lost_nodes).filter(|(id, _)| job.dead.contains(id));
+    command.extend(dead.map(|(_, name)| format!(" --dead {}", api::shell_word(name))));
+    command.extend(job.accept_single_copy.then_some(" --accept-single-copy"));
+    command
+}
