@@ -306,7 +306,7 @@ async fn hub_creation_is_audited_with_its_caller() {
     let describe = |audit_event: &Value| ["by", "verb", "on"].map(|field| audit_event[field].clone());
     assert_eq!(
         audit_events.iter().map(describe).collect::<Vec<_>>(),
-        [["local", "create-hub", "orders"].map(Value::from)]
+        [["local", "create-hub", "orders"], ["local", "admin-request", "POST /api/v1/hubs"]]
     );
     server.stop().await.expect("everything is on disk");
 }

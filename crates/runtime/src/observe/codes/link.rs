@@ -1,4 +1,4 @@
-//! Codes `OL-603x`: linked clusters.
+//! Error codes of linked clusters, backup stores and hub histories, from `OL-6030` on.
 
 super::codes! { LINK_CODES
     Error HUB_ON_STANDBY "OL-6030" "another cluster owns the task hub" {
@@ -40,5 +40,30 @@ super::codes! { LINK_CODES
         "The per-hub probe failed: the hub is frozen, does not exist here, or belongs to another cluster."
         "A load balancer sends the hub's clients elsewhere. This is normal on a standby."
         "If no cluster passes the probe, run `outlast link status` and `outlast backup status`."
+    }
+    Error BACKUP_KEY "OL-6040" "backup encryption key is wrong or missing" {
+        "The backup is encrypted with a key that the node's `backup.encryption_key_file` does not hold, or that file cannot be read."
+        "The backup is not damaged. This node cannot restore, extend or prune it. Task hubs keep accepting writes."
+        "Put the key that the message names into `backup.encryption_key_file` on every node. Nodes reread the file without a restart. If the key is lost, back up to a new URL."
+    }
+    Warning RESTORE_STALLED "OL-6041" "restore is waiting for its backup store" {
+        "The store is unavailable or does not respond, or the node that stages the restore lacks credentials or the encryption key."
+        "The restore continues when the cause is fixed. A hub that it replaces stays frozen meanwhile."
+        "Fix the cause that `outlast backup restores ID` shows, or end the restore with `outlast backup cancel ID`."
+    }
+    Warning BACKUP_NOT_PRUNED "OL-6042" "backup retention cannot delete" {
+        "The node's credentials may not delete objects, or the store has locked them."
+        "Backups and restores work, but expired objects stay in the store."
+        "Allow deletes under the URL. To protect backups from deletion, use a versioned bucket with Object Lock, where a delete only hides an object."
+    }
+    Error SOURCE_MAY_RUN "OL-6050" "the source of a takeover may still be running" {
+        "The cluster that owns the hub has uploaded since the restore, or the store cannot show that it has stopped."
+        "The restored hub stays frozen, and the source is not affected."
+        "To test a backup, restore with `--rehearsal`. To take over, stop the source and fetch its last writes with `outlast hub restore HUB --replace`, or give them up with `outlast hub thaw HUB --force`."
+    }
+    Error ARCHIVE_IN_USE "OL-6051" "archive cannot be deleted" {
+        "A task hub writes the archive, or a restore or a standby needs it."
+        "Nothing was deleted."
+        "`outlast backup expire HUB --dry-run` shows why each archive is kept."
     }
 }

@@ -158,11 +158,6 @@ super::codes! { REQUEST_CODES
         "Nothing was changed."
         "Check what the entities have already done. Then continue the critical section with `outlast instance rewind ID --relock`, or repeat the lock request or call with `outlast instance rewind ID --to 5`, using that event's number. `outlast instance restart ID` runs every step again."
     }
-    Error RESET_POINT_INVALID "OL-2160" "instance cannot be reset to this event" {
-        "The event does not exist, lies inside a critical section, or follows an entity call that has no reply. The history may also have been replaced since the preview."
-        "Nothing was changed."
-        "Use the nearest valid event that the message names, or choose one from `outlast instance history ID`."
-    }
     Error ENTITY_NOT_FOUND "OL-2043" "entity not found" {
         "The task hub has no entity with this id. An entity exists only while it has state, a lock or pending operations. Names are stored in lower case; keys are case-sensitive."
         "Nothing was changed."
@@ -367,5 +362,10 @@ super::codes! { REQUEST_CODES
         "The node could not fetch the discovery document or the keys of `oidc.issuer`. Its log and `outlast status` give the cause."
         "Tokens signed with a key that the node has fetched since it started still work, and so do local credentials. Other tokens are refused. The node keeps retrying."
         "Check the provider and `oidc.issuer`. For a private CA, set `SSL_CERT_FILE`. Meanwhile, use a token from `outlast credential create`."
+    }
+    Error RESET_POINT_INVALID "OL-2160" "instance cannot be reset to this event" {
+        "The event does not exist, lies inside a critical section, or follows an entity call that has no reply. The history may also have been replaced since the preview."
+        "Nothing was changed."
+        "Use the nearest valid event that the message names, or choose one from `outlast instance history ID`."
     }
 }
