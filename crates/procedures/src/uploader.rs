@@ -249,6 +249,17 @@ impl<'a, H: Host> Uploader<'a, H> {
             return Err(Unavailable::NotLeading.into());
         }
         let (code, partition) = (&codes::BACKUP_DAMAGED, self.partition.0);
+        // A segment that was uploaded but not recorded belongs to the old run, so no run can start there. It may also
+        // have let retention delete its predecessor. Record it; the next check finds any real damage again.
+        if writer::newest_segment(archive, partition, progress.upto).await? == progress.upto + 1 {
+            let (status, entries) = self.host.retained(self.segment_bytes).await?;
+            let status = self.current(status)?;
+            let is_current = status.state.progress.version == progress.version;
+            if is_current && !entries.is_empty() && !writer::needs_run(progress, status.first_retained) {
+                let (next, _) = writer::append(archive, partition, progress, None, entries).await?;
+                return self.record(next).await;
+            }
+        }
         tracing::error!(code = code.id, hub = descriptor.hub.name, partition, %error, "{}", code.title);
         damage::mark(archive, std::slice::from_ref(&error)).await?;
         let error = OperationError::from(error).record();
