@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
+use crate::RewindPlan;
 use crate::client::operations;
 use crate::json::{present, wire_names};
 use crate::keyword::keywords;
@@ -163,6 +164,9 @@ pub struct Done {
     /// False if there was nothing to change: the target was already in that state or finished, or the request
     /// was a retry.
     pub changed: bool,
+    /// The effects of a rewind, as read just before it. May be absent for a retry, or while older nodes are running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<RewindPlan>,
 }
 
 /// The result of a purge.

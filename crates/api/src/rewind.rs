@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::Reason;
 use crate::client::operations;
+use crate::{Done, Reason};
 
 operations! {
     /// Retries the failed steps of a failed instance, or resets an instance to a step.
-    fn rewind_instance(hub: &str, id: &str) -> Rewound =
+    fn rewind_instance(hub: &str, id: &str) -> Done =
         POST "/api/v1/hubs/{hub}/instances/{id}/rewind", query: RewindQuery, body: Reason;
 }
 
@@ -30,20 +30,6 @@ pub struct RewindQuery {
     pub relock: Option<bool>,
     /// Only return the plan.
     pub dry_run: Option<bool>,
-}
-
-/// The result of a rewind or its preview.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
-pub struct Rewound {
-    /// Version of the response format.
-    pub schema: u32,
-    /// Instance ID.
-    pub id: String,
-    /// False in a dry run.
-    pub changed: bool,
-    /// The effects, as read just before the change. May be absent for a retry, or while older nodes are running.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub plan: Option<RewindPlan>,
 }
 
 /// What a rewind does.

@@ -1,6 +1,6 @@
 //! The request of the rewind form, and its preview.
 
-use api::{RewindPlan, RewindQuery, Rewound};
+use api::{Done, RewindPlan, RewindQuery};
 use maud::{Markup, html};
 
 use crate::client::Result;
@@ -11,7 +11,7 @@ use crate::view::{self, Tone};
 
 pub(super) const VERB: &str = "instance rewind";
 
-pub(super) fn request(hub: &str, form: &Params, dry_run: Option<bool>) -> Result<api::Request<Rewound>> {
+pub(super) fn request(hub: &str, form: &Params, dry_run: Option<bool>) -> Result<api::Request<Done>> {
     let to = form.has("to").then(|| form.number("to")).transpose()?;
     let query = RewindQuery {
         all_failures: form.has("all-failures"),

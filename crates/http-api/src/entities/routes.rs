@@ -207,7 +207,7 @@ async fn unlock(
     let (_, hub) = node.current_hub(&path.hub).await?;
     let found = hub.entity(&path.id, false).await?.ok_or_else(|| not_found(&path.id))?;
     let Some(lock) = found.lock.filter(|lock| lock.section.instance == query.holder) else {
-        return Ok(JsonBody(Done { schema: SCHEMA, id: entity, changed: false }));
+        return Ok(JsonBody(Done { schema: SCHEMA, id: entity, changed: false, plan: None }));
     };
     node.catalog()
         .record_audit_event(app.caller()?.name(), audit_event(AdminOp::UnlockEntity, &path.hub, &entity))
@@ -257,7 +257,7 @@ async fn done(app: &App, path: EntityPath, command: Command) -> Result<JsonBody<
         Reply::Unchanged => false,
         Reply::Refused(refusal) => return Err(refused_of(refusal, &path.id)),
     };
-    Ok(JsonBody(Done { schema: SCHEMA, id: path.id.as_str().to_owned(), changed }))
+    Ok(JsonBody(Done { schema: SCHEMA, id: path.id.as_str().to_owned(), changed, plan: None }))
 }
 
 pub(crate) fn refused_of(refusal: Refusal, id: &EntityId) -> Problem {

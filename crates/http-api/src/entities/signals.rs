@@ -105,7 +105,7 @@ async fn stop(State(app): State<App>, path: EntityPath) -> Result<JsonBody<Done>
         }
         next = page.next;
     }
-    Ok(JsonBody(Done { schema: SCHEMA, id: id.as_str().to_owned(), changed }))
+    Ok(JsonBody(Done { schema: SCHEMA, id: id.as_str().to_owned(), changed, plan: None }))
 }
 
 async fn cancel(hub: &Hub, id: &EntityId, cancel: Vec<Bytes>) -> Result<bool, Problem> {

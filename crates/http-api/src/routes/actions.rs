@@ -214,7 +214,7 @@ async fn done(app: &App, path: InstancePath, command: Command) -> Result<JsonBod
         Reply::Unchanged => false,
         Reply::Refused(refusal) => return Err(refused(refusal, &id)),
     };
-    Ok(JsonBody(Done { schema: SCHEMA, id: id.as_str().to_owned(), changed }))
+    Ok(JsonBody(Done { schema: SCHEMA, id: id.as_str().to_owned(), changed, plan: None }))
 }
 
 pub(crate) fn refused(refusal: Refusal, id: &InstanceId) -> Problem {

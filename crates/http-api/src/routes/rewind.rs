@@ -1,6 +1,6 @@
 //! The handler that rewinds or resets an instance, and explains the plan.
 
-use api::{Reason, RewindPlan, RewindQuery, RewindStep, Rewound, SCHEMA};
+use api::{Done, Reason, RewindPlan, RewindQuery, RewindStep, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::AdminOp;
@@ -36,7 +36,7 @@ pub(super) fn routes() -> Vec<Route> {
     tag = "instances", operation_id = "rewindInstance",
     params(("hub" = String, Path), ("id" = String, Path), RewindQuery, Idempotency),
     request_body = Option<Reason>,
-    responses((status = 200, body = Rewound))
+    responses((status = 200, body = Done))
 )]
 async fn rewind(
     State(app): State<App>,
@@ -44,7 +44,7 @@ async fn rewind(
     Params(query): Params<RewindQuery>,
     repeat: IdempotencyKey,
     OptionalJson(body): OptionalJson<Option<Reason>>,
-) -> Result<JsonBody<Rewound>, Problem> {
+) -> Result<JsonBody<Done>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
     let RewindQuery { all_failures, to, execution, relock, dry_run } = query;
     let relock = relock == Some(true);
@@ -89,7 +89,7 @@ async fn rewind(
         app.note_or_log(AdminOp::Rewind, &path.hub, &detail).await.map_err(Problem::after_change)?;
     }
     let plan = preview.filter(|_| blocked.is_none()).map(|it| plan(it, to.is_some()));
-    Ok(JsonBody(Rewound { schema: SCHEMA, id: id.to_string(), changed: reply == Reply::Done, plan }))
+    Ok(JsonBody(Done { schema: SCHEMA, id: id.to_string(), changed: reply == Reply::Done, plan }))
 }
 
 /// `None` while older nodes are running.

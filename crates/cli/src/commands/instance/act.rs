@@ -93,7 +93,7 @@ impl Raise {
         let request = self.queue.apply(api::raise_event(&global.hub, &self.id, &self.event, data.as_deref()));
         let done = batch::write(&Client::of(global), request, |it| it.id.clone(), global).await?;
         if done.applied.as_ref().is_some_and(|it| !it.changed) {
-            global.hint("the event was discarded, because the instance has ended");
+            global.hint("no event was added: the instance has ended, or this request was a retry");
         }
         output::show_rows(&Document::list("instances", vec![done]), CHANGED, global)
     }

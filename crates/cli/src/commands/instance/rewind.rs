@@ -1,6 +1,6 @@
 //! `outlast instance rewind`: retries failed steps, or previews and confirms a reset to a step.
 
-use api::{BulkAction, BulkRequest, RewindQuery, RewindStep, Rewound};
+use api::{BulkAction, BulkRequest, Done, RewindQuery, RewindStep};
 use clap::Args;
 use clap::builder::Resettable;
 
@@ -30,7 +30,7 @@ pub(crate) struct Rewind {
     relock: bool,
 }
 
-const REWOUND: &[Column<Outcome<Rewound>>] = &[
+const REWOUND: &[Column<Outcome<Done>>] = &[
     column("ID", |it, _| cell::plain(&it.id)),
     column("CHANGED", |it, _| cell::plain(&it.applied.as_ref().map(|it| it.changed))),
     column("NOTE", |it, _| {
