@@ -97,7 +97,7 @@ const FOUND_BY: &[(&str, u64)] = &[
     ("lock-request-overtakes", 126),
     ("reply-to-old-execution", 20),
     ("end-of-doubt-not-durable", 4),
-    ("lease-granted-by-an-older-move", 20),
+    ("lease-granted-by-an-older-move", 31),
     ("half-replaced", 92),
     ("full-disk-keeps-the-lead", 46),
     ("given-up-beside-a-halted-replica", 45),
