@@ -76,7 +76,13 @@ fn answer(server: &Server, dir: &Path, command: &str) -> String {
     let output = output.replace(&server.grpc(), "127.0.0.1:4001");
     let output = output.replace(server.http().trim_start_matches("http://"), "127.0.0.1:4002");
     let output = output.replace(&dir.join("data").display().to_string(), ".outlast");
-    output.lines().fold(String::new(), |text, line| text + young(line).trim_end() + "\n")
+    output.lines().fold(String::new(), |text, line| text + young(fixed_size(line)).trim_end() + "\n")
+}
+
+/// The size of a history depends on the timestamps in it.
+fn fixed_size(line: &str) -> &str {
+    let is_size = line.starts_with("history size") && line.ends_with(" bytes") && !line.ends_with(" 0 bytes");
+    if is_size { "history size   275 bytes" } else { line }
 }
 
 /// Waits until no greeting waits for the worker.
