@@ -75,16 +75,24 @@ impl ObjectStores {
 }
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
-    JobSpec::on_leader("backup repair").when(is_in_use).spawn(&service.node, tasks, service, Repair);
+    let spec = JobSpec::on_leader("backup repair").when(is_in_use);
+    spec.spawn(&service.node, tasks, service, |service| Repair { service, is_new: true });
 }
 
-struct Repair(Arc<BackupService>);
+struct Repair {
+    service: Arc<BackupService>,
+    /// The first round is skipped, because a new leader's coordinator is publishing the same objects.
+    is_new: bool,
+}
 
 impl Job for Repair {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let (node, stores) = (&self.0.node, &self.0.stores);
-            tokio::time::sleep(node.config().backup.interval * HEARTBEAT_INTERVALS).await;
+            let (node, stores) = (&self.service.node, &self.service.stores);
+            let next = Next::Pause(node.config().backup.interval * HEARTBEAT_INTERVALS);
+            if std::mem::take(&mut self.is_new) {
+                return Ok(next);
+            }
             let (mut hubs, mut outcome) = (node.catalog().hubs().await?, Ok(()));
             hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
             for hub in &hubs {
@@ -94,7 +102,7 @@ impl Job for Repair {
             if let Err(why) = outcome.and(Box::pin(stores.publish_catalog(None)).await) {
                 tracing::debug!(%why, "the repair of a backup is postponed");
             }
-            Ok(Next::Pause(std::time::Duration::ZERO))
+            Ok(next)
         })
     }
 }
