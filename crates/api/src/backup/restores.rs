@@ -200,6 +200,9 @@ pub struct Restore {
     /// Name under which the replaced hub stays soft-deleted, once the restore is done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced: Option<String>,
+    /// Set if the last writes of the replaced hub may be missing from its backup, and so from a replay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unarchived: Option<Warning>,
     /// Progress of the current attempt.
     pub progress: BackupProgress,
     /// Why the restore failed or, in the state `staging`, why it is paused (OL-6041).

@@ -175,6 +175,7 @@ fn restore(line: &Line<'_>) -> Command {
         "commit" => RestoreStep::Commit(Founding { adopted, digests: vec![42] }),
         "abort" => RestoreStep::Abort(line.value("why")),
         "pause" => RestoreStep::Pause(line.value("why")),
+        "unarchived" => RestoreStep::Unarchived(line.value("why")),
         "close" => RestoreStep::Close(()),
         other => panic!("no restore step {other:?}"),
     };
@@ -280,6 +281,7 @@ pub(crate) fn show(machine: &Machine, subject: &str) -> String {
             format!("restore {} {} {:?} attempt={}", it.id, it.hub.name, it.stage(), it.attempt)
         }),
         "restore-errors" => lines(&machine.see(backups).restores, |it| format!("{} {:?}", it.id, it.error)),
+        "unarchived" => lines(&machine.see(backups).restores, |it| format!("{} {:?}", it.id, it.unarchived)),
         "links" => lines(&machine.see(backups).links, |it| {
             format!(
                 "link {} reserved={} record={} {:?} {:?}",

@@ -160,6 +160,7 @@ pub(crate) async fn job(ctx: &Context<'_>) -> Result<Page> {
     let is_running = matches!(it.state, RestoreState::Staging | RestoreState::Aborting);
     let body = html! {
         @if let Some(error) = &it.error { (view::warning(Tone::Bad, error)) }
+        @if let Some(loss) = &it.unarchived { (view::warning(Tone::Warning, loss)) }
         @if it.state == RestoreState::Done {
             (view::notice(
                 Tone::Good,

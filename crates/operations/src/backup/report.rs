@@ -74,6 +74,17 @@ pub fn restore(job: &RestoreJob) -> api::Restore {
         indexes: job.origin.cut.iter().map(|it| it.index).collect(),
         lineage: job.origin.lineage,
         replaced: (job.replaces != 0 && state == RestoreState::Done).then(|| job.replaced_name()),
+        unarchived: recorded(&job.unarchived).filter(|_| state == RestoreState::Done).map(|cause| Warning {
+            code: cause.code,
+            detail: format!(
+                "an unknown number of the replaced hub's last writes may not be in the backup: {}",
+                cause.detail
+            ),
+            next: format!(
+                "The replaced hub keeps them until it is removed: `outlast hub undelete {}`",
+                job.replaced_name()
+            ),
+        }),
         progress: progress(job.transferred, elapsed),
         error: recorded(&job.error),
         by: job.by.clone(),

@@ -21,9 +21,13 @@ const COLUMNS: &[Column<api::Restore>] = &[
     wide("ARCHIVE", |it, _| cell::plain(&it.archive)),
     wide("LINEAGE", |it, _| cell::plain(&it.lineage)),
     wide("REPLACED HUB", |it, _| cell::plain(&it.replaced)),
-    column("ERROR", |it, _| cell::plain(&it.error.as_ref().map(|error| &error.code))),
-    wide("CAUSE", |it, _| cell::plain(&it.error.as_ref().map(|error| &error.detail))),
+    column("ERROR", |it, _| cell::plain(&problem(it).map(|error| &error.code))),
+    wide("CAUSE", |it, _| cell::plain(&problem(it).map(|error| &error.detail))),
 ];
+
+fn problem(job: &api::Restore) -> Option<&api::Warning> {
+    job.error.as_ref().or(job.unarchived.as_ref())
+}
 
 pub(crate) async fn show(id: Option<u32>, global: &Global) -> Result<Exit, Failed> {
     let client = Client::of(global);
@@ -84,6 +88,9 @@ pub(super) async fn finish(
         job.replaced
             .iter()
             .for_each(|old| global.hint(&format!("the replaced hub is soft-deleted as {old}")));
+        if let Some(api::Warning { code, detail, next }) = &job.unarchived {
+            global.hint(&format!("warning: {code}: {}\n  next: {next}", cell::plain(detail)));
+        }
         global.hint(&format!("inspect the restored hub, then resume it: outlast hub thaw {}", job.hub));
     }
     let Some((job, error)) = receipts.iter().find_map(|job| Some((job, job.error.as_ref()?))) else {

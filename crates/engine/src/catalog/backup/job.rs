@@ -171,6 +171,9 @@ pub struct RestoreJob {
     /// State digest of each restored partition.
     #[prost(fixed64, repeated, tag = "16")]
     pub digests: Vec<u64>,
+    /// Why the last writes of the replaced hub may be missing from its backup; empty if they were uploaded.
+    #[prost(string, tag = "21")]
+    pub unarchived: String,
 }
 
 impl Row for RestoreJob {}
@@ -219,7 +222,7 @@ pub struct UpdateRestore {
     #[prost(uint64, tag = "2")]
     pub attempt: u64,
     /// Absent if a later version wrote the entry.
-    #[prost(oneof = "RestoreStep", tags = "3, 4, 5, 6, 7, 20")]
+    #[prost(oneof = "RestoreStep", tags = "3, 4, 5, 6, 7, 20, 21")]
     pub step: Option<RestoreStep>,
 }
 
@@ -244,6 +247,9 @@ pub enum RestoreStep {
     /// Reports why staging waits for the store; empty when it continues.
     #[prost(string, tag = "20")]
     Pause(String),
+    /// Sets [`RestoreJob::unarchived`].
+    #[prost(string, tag = "21")]
+    Unarchived(String),
 }
 
 /// What the staged tables contain.
@@ -260,8 +266,12 @@ pub struct Founding {
 impl UpdateRestore {
     /// The cluster version that introduced the step.
     pub fn since(&self) -> u32 {
-        const PAUSE_SINCE: u32 = 6;
-        if matches!(self.step, Some(RestoreStep::Pause(_))) { PAUSE_SINCE } else { super::BACKUP_SINCE }
+        const REPORTS_SINCE: u32 = 6;
+        if matches!(self.step, Some(RestoreStep::Pause(_) | RestoreStep::Unarchived(_))) {
+            REPORTS_SINCE
+        } else {
+            super::BACKUP_SINCE
+        }
     }
 
     /// The audit event of a step that decides the outcome. The words never change.
@@ -272,6 +282,7 @@ impl UpdateRestore {
             RestoreStep::Assign(_)
             | RestoreStep::Progress(_)
             | RestoreStep::Pause(_)
+            | RestoreStep::Unarchived(_)
             | RestoreStep::Close(()) => return None,
         };
         Some((operation, self.id.to_string(), String::new()))

@@ -62,6 +62,7 @@ impl State<'_> {
             RestoreStep::Assign(_) => job.is_running(),
             RestoreStep::Progress(_)
             | RestoreStep::Pause(_)
+            | RestoreStep::Unarchived(_)
             | RestoreStep::Commit(_)
             | RestoreStep::Abort(_) => job.stage() == RestoreStage::Staging,
             RestoreStep::Close(()) => job.stage() == RestoreStage::Aborting,
@@ -75,6 +76,7 @@ impl State<'_> {
             }
             RestoreStep::Progress(transferred) => job.transferred = *transferred,
             RestoreStep::Pause(why) => job.error.clone_from(why),
+            RestoreStep::Unarchived(why) => job.unarchived.clone_from(why),
             RestoreStep::Commit(founding) => {
                 if let Some(refusal) = self.found(&job, founding)? {
                     return Ok(Reply::Refused(refusal));

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::backup::RestoreJob;
+use engine::catalog::backup::{RestoreJob, RestoreStep};
 use engine::catalog::{HubView, Lease};
 use engine::id::{HubId, NodeId, PartitionId};
 use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation};
@@ -92,6 +92,24 @@ impl JobHost {
         )))
     }
 
+    /// Waits until the archive of a frozen hub ends with the freeze.
+    async fn upload_last_writes(&self, view: &HubView, outage: &Outage) -> Result<(), OperationError> {
+        let lagging = |why| OperationError::Coded(&codes::BACKUP_LAGGING, why);
+        if let Some(partition) = outage.partitions.first() {
+            return Err(lagging(format!("partition {partition} had no quorum")));
+        }
+        let (_, hub) = self.node.current_hub(&view.name).await?;
+        if awaits_takeover(view, &hub).await? {
+            return Ok(());
+        }
+        if !view.backup.is_enabled() {
+            return Err(OperationError::Disabled(view.name.clone()));
+        }
+        let upload = Box::pin(manage::archive_barrier(view, &hub, Barrier::default()));
+        let late = |_| lagging(format!("the last upload did not finish within {LAST_UPLOAD_WAIT:?}"));
+        tokio::time::timeout(LAST_UPLOAD_WAIT, upload).await.map_err(late)?.map(drop)
+    }
+
     /// Commits an operation in every partition that has a quorum, and returns the others.
     async fn maintain_available(
         &self,
@@ -125,16 +143,15 @@ impl RestoreHost for JobHost {
 
     async fn freeze_replaced(&self, job: &RestoreJob) -> Result<bool, OperationError> {
         let (view, outage) = self.maintain_available(job, &Operation::Freeze(job.freeze_reason())).await?;
-        if view.backup.is_enabled() && outage.partitions.is_empty() {
-            let (_, hub) = self.node.current_hub(&view.name).await?;
-            // `backup replay` reports an archive that does not end with the freeze.
-            let upload = manage::archive_barrier(&view, &hub, Barrier::default());
-            if !awaits_takeover(&view, &hub).await?
-                && !matches!(tokio::time::timeout(LAST_UPLOAD_WAIT, Box::pin(upload)).await, Ok(Ok(_)))
-            {
-                let code = codes::BACKUP_LAGGING.id;
-                tracing::warn!(code, hub = view.name, "the last writes of a replaced hub are not archived");
-            }
+        let failure = Box::pin(self.upload_last_writes(&view, &outage)).await.err();
+        if let Some(error) = &failure {
+            let code = codes::BACKUP_LAGGING.id;
+            tracing::warn!(code, hub = view.name, %error, "the last writes of a replaced hub are not archived");
+        }
+        let why = failure.map(|it| it.record()).unwrap_or_default();
+        let (has_changed, update) = (why != job.unarchived, job.update(RestoreStep::Unarchived(why)));
+        if has_changed && self.node.catalog().has_cluster_version(update.since()).await? {
+            self.node.catalog().commit_step(update.into(), None).await?;
         }
         Ok(outage.partitions.is_empty())
     }
