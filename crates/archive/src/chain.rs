@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::catalog::backup::CutPoint;
 use engine::partition::maintenance::ArchiveProgress;
 use engine::time::Timestamp;
-use futures_util::future::try_join;
+use futures_util::future::{try_join, try_join_all};
 
 use crate::download::Download;
 use crate::listing::END;
@@ -22,6 +22,8 @@ use crate::{Archive, Error, Listed, mutants};
 const UNTALLIED_MAX: (usize, u64) = (256, 8 << 20);
 /// A list of restore points checks the log back to the snapshot before this many segments. Beyond, it follows markers.
 const RECENT_SEGMENTS: usize = 2_000;
+/// Snapshots of one partition that an audit checks at once.
+const CONCURRENT_SNAPSHOTS: usize = 2;
 
 /// The outcome of a [`check`] that found no damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +51,7 @@ pub async fn check(archive: &Archive, partition: u32, progress: &ArchiveProgress
             None => log.holes(progress.run, snapshot, progress.upto).await?.first().map(|it| log.lost(*it)),
             damage => damage,
         };
+        let damage = damage.or_else(|| log.divergences(snapshot).pop());
         match damage {
             Some(error) => failed = Some((snapshot, error)),
             None if log.has_skipped => return Ok(Chain::Unknown),
@@ -139,13 +142,14 @@ impl PartitionLog {
     /// Why a snapshot cannot be loaded, as far as its manifest, a listing and the markers show.
     async fn snapshot_damage(&mut self, index: u64) -> Result<Option<Error>, Error> {
         if !self.checked.contains_key(&index) {
-            self.check_snapshot(index, None).await?;
+            let damage = self.check_snapshot(index, None).await?;
+            self.checked.insert(index, damage);
         }
         Ok(self.checked[&index].clone())
     }
 
     /// With a meter, it reads every page.
-    async fn check_snapshot(&mut self, index: u64, meter: Option<&Meter>) -> Result<(), Error> {
+    async fn check_snapshot(&self, index: u64, meter: Option<&Meter>) -> Result<Option<Error>, Error> {
         let (archive, partition, suspects) = (&self.archive, self.partition, &self.suspects.pages);
         let check = async {
             let path = archive.manifest_path(partition, index);
@@ -164,12 +168,17 @@ impl PartitionLog {
             });
             read_pages(archive, partition, &manifest, meter.unwrap_or(&Meter::default())).await
         };
-        let damage = match check.await {
-            Err(error) if !error.is_damage() => return Err(error),
-            outcome => outcome.err(),
-        };
-        self.checked.insert(index, damage);
-        Ok(())
+        match check.await.inspect_err(|error| archive.findings.note(error)) {
+            Err(error) if !error.is_damage() => Err(error),
+            outcome => Ok(outcome.err()),
+        }
+    }
+
+    /// The marked replays that gave a wrong state at `from` or later.
+    fn divergences(&self, from: u64) -> Vec<Error> {
+        let error =
+            |it: &u64| self.archive.diverged(self.partition, *it, "a replay gave a wrong state".to_owned());
+        self.suspects.diverged.range(from..).map(error).collect()
     }
 
     fn snapshots_in(&self, from: u64, to: u64) -> Vec<u64> {
@@ -228,6 +237,10 @@ impl PartitionLog {
             for index in Vec::from_iter(self.damaged.range(oldest..recent).map(|(index, _)| *index)) {
                 holes.extend(self.holes(end.run, index, index).await?);
             }
+            // An older snapshot stands in for one with a wrong state.
+            holes.extend(
+                self.suspects.diverged.range(oldest..=end.index).filter(|it| !self.snapshots.contains(it)),
+            );
             holes.extend([end.run, end.index + 1]);
             holes.sort_unstable();
             for at in (1..holes.len()).rev() {
@@ -242,6 +255,7 @@ impl PartitionLog {
     async fn span(&mut self, run: u64, from: u64, to: u64) -> Result<Option<Span>, Error> {
         for snapshot in self.snapshots_in(from, to) {
             if self.snapshot_damage(snapshot).await?.is_none()
+                && !self.suspects.diverged.contains(&snapshot)
                 && self.holes(run, snapshot, snapshot).await?.is_empty()
                 && let Some(start) = self.at_or_before(snapshot).await?.filter(|it| it.index == snapshot)
                 && let Some(end) = self.at_or_before(to).await?
@@ -278,8 +292,10 @@ impl PartitionLog {
                 self.read_segments(&listed, meter).await?;
             }
             self.holes(end.run, oldest, end.index).await?;
-            for snapshot in snapshots {
-                self.check_snapshot(snapshot, meter).await?;
+            for some in snapshots.chunks(CONCURRENT_SNAPSHOTS) {
+                let checks: Vec<_> = some.iter().map(|it| self.check_snapshot(*it, meter)).collect();
+                let outcomes = try_join_all(checks).await?;
+                self.checked.extend(some.iter().copied().zip(outcomes));
             }
         }
         self.damage(base).await
@@ -296,7 +312,8 @@ impl PartitionLog {
             self.damaged.insert(end + 1, error);
         }
         let snapshots = self.checked.range(base..).filter_map(|(_, damage)| damage.clone());
-        Ok(snapshots.chain(self.damaged.range(base..).map(|(_, error)| error.clone())).collect())
+        let segments = self.damaged.range(base..).map(|(_, error)| error.clone());
+        Ok(snapshots.chain(segments).chain(self.divergences(base)).collect())
     }
 }
 
@@ -324,7 +341,7 @@ pub(crate) async fn read_pages(
     meter.expect(manifest.bytes);
     let mut pages = Download::pages(archive, partition, &manifest.pages);
     while let Some(page) = pages.next::<Page>().await {
-        meter.advance(page?.1);
+        meter.advance(page.inspect_err(|error| archive.findings.note(error))?.1);
     }
     Ok(())
 }

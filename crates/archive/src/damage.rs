@@ -1,6 +1,8 @@
 //! Markers for objects that were found missing or corrupt, so that readers find them without reading everything.
 //!
 //! A marker only says where to look. Readers check the object itself, so one that is put back counts again at once.
+//! The exception is a replay that diverged, which only another replay could check. Its marker removes times from the
+//! list of restore points, but prevents no restore.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +13,9 @@ use crate::layout::parse_index;
 use crate::{Archive, Error};
 
 const CONCURRENT_WRITES: usize = 16;
+/// Ends the name of a reader's marker, which has not failed a verification yet.
+const PENDING: &str = "-pending";
+const DIVERGED: &str = "-diverged";
 
 /// The marked objects of one partition.
 #[derive(Debug, Default)]
@@ -21,11 +26,20 @@ pub(crate) struct Suspects {
     pub(crate) snapshots: BTreeSet<u64>,
     /// By name.
     pub(crate) pages: BTreeSet<String>,
+    /// The index of each snapshot with a wrong state, and of each entry from which a replay gives one.
+    pub(crate) diverged: BTreeSet<u64>,
 }
 
 /// A marker is named after the path of its object.
 fn marker(path: &str) -> String {
     path.replace('/', "_")
+}
+
+fn marker_of(damage: &Error) -> Option<String> {
+    if let Error::Diverged { log, from, .. } = damage {
+        return Some(marker(&format!("{log}/{from:020}{DIVERGED}")));
+    }
+    damage.object().map(marker)
 }
 
 /// The markers of an archive.
@@ -38,16 +52,25 @@ impl Markers {
         Ok(Self(archive.bucket.list(&archive.path("damage")).await?.into_iter().map(|it| it.name).collect()))
     }
 
-    /// Whether the object that `damage` names is marked.
+    /// Whether `damage` has already failed a verification.
     pub fn has(&self, damage: &Error) -> bool {
-        damage.object().is_some_and(|path| self.0.contains(&marker(path)))
+        marker_of(damage).is_some_and(|name| self.0.contains(&name))
+    }
+
+    /// The names of the markers that only a [`report`] has written.
+    pub fn pending(&self) -> BTreeSet<String> {
+        let names = self.0.iter().filter_map(|it| it.strip_suffix(PENDING));
+        names.filter(|it| !self.0.contains(*it)).map(str::to_owned).collect()
     }
 
     pub(crate) fn suspects(&self, archive: &Archive, partition: u32) -> Suspects {
         let (prefix, mut suspects) = (marker(&archive.partition_path(partition, "")), Suspects::default());
         for (folder, name) in self.0.iter().filter_map(|it| it.strip_prefix(&prefix)?.split_once('_')) {
+            let name = name.trim_end_matches(PENDING);
             let index = name.split('-').next().and_then(parse_index);
-            if folder == "log" {
+            if name.ends_with(DIVERGED) {
+                suspects.diverged.extend(index);
+            } else if folder == "log" {
                 suspects.segments.extend(index);
             } else {
                 suspects.snapshots.extend(index);
@@ -59,20 +82,33 @@ impl Markers {
 
     /// Deletes the markers of objects that are not in `damage`, because they were put back or have expired.
     pub async fn retain(mut self, archive: &Archive, damage: &[Error]) -> Result<(), Error> {
-        for path in damage.iter().filter_map(Error::object) {
-            self.0.remove(&marker(path));
+        for name in damage.iter().filter_map(marker_of) {
+            self.0.remove(&name);
         }
         let paths: Vec<String> = self.0.iter().map(|name| archive.path(&format!("damage/{name}"))).collect();
         archive.bucket.store.delete_many(&paths).await
     }
 }
 
-/// Marks the objects that `damage` names.
+/// Marks damage for which the caller records a failed verification.
 pub async fn mark(archive: &Archive, damage: &[Error]) -> Result<(), Error> {
-    let paths: Vec<String> = damage
-        .iter()
-        .filter_map(|it| Some(archive.path(&format!("damage/{}", marker(it.object()?)))))
-        .collect();
+    write(archive, damage.iter().filter_map(marker_of).collect()).await
+}
+
+/// Marks the archive's [findings](Archive::findings), so that its owner checks, reports and heals them.
+pub async fn report(archive: &Archive) -> Result<(), Error> {
+    let mut names: Vec<String> = archive.findings.take().iter().filter_map(marker_of).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let Markers(known) = Markers::load(archive).await?;
+    names.retain(|name| !known.contains(name));
+    names = names.into_iter().map(|name| name + PENDING).filter(|name| !known.contains(name)).collect();
+    write(archive, names).await
+}
+
+async fn write(archive: &Archive, names: Vec<String>) -> Result<(), Error> {
+    let paths: Vec<String> = names.iter().map(|name| archive.path(&format!("damage/{name}"))).collect();
     for some in paths.chunks(CONCURRENT_WRITES) {
         let writes: Vec<_> =
             some.iter().map(|path| archive.bucket.store.put(path, Bytes::from_static(b"damaged"))).collect();

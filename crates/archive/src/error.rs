@@ -42,6 +42,16 @@ pub enum Error {
     /// The objects are intact, but replaying them gave a wrong state.
     #[error("the restored state failed verification: {0}")]
     Inconsistent(String),
+    /// One partition's objects are intact, but replaying them does not give the state that its leader had.
+    #[error("the restored state failed verification: {log} is unusable from entry {from} on: {why}")]
+    Diverged {
+        /// The folder of its segments.
+        log: String,
+        /// The first index whose state no digest confirms.
+        from: u64,
+        /// The check that failed.
+        why: String,
+    },
     /// A table file on this node could not be read or written.
     #[error("a local table file failed: {0}")]
     Local(String),
@@ -59,7 +69,10 @@ impl Error {
 
     /// Whether the archive itself is damaged, so that only a new snapshot makes the hub restorable again.
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Missing(_) | Self::Corrupt { .. } | Self::Inconsistent(_))
+        matches!(
+            self,
+            Self::Missing(_) | Self::Corrupt { .. } | Self::Inconsistent(_) | Self::Diverged { .. }
+        )
     }
 }
 

@@ -27,6 +27,7 @@ use engine::partition::command::Moment;
 use engine::time::Timestamp;
 use prost::Message;
 
+use crate::findings::Findings;
 use crate::objects::{Claim, Descriptor, Head, Verification};
 use crate::{Error, Listed, Store, frame};
 
@@ -129,7 +130,7 @@ impl Bucket {
                 format!("it names {partitions} partitions of lineage {lineage}"),
             ));
         }
-        Ok((Archive { bucket: self.clone(), id: id.to_owned(), lineage, partitions }, descriptor))
+        Ok((Archive::new(self.clone(), id.to_owned(), lineage, partitions), descriptor))
     }
 
     /// Creates or updates a descriptor. An archive keeps its start time, and its hub's name from before a replacement.
@@ -162,12 +163,19 @@ pub struct Archive {
     pub lineage: u64,
     /// The hub's partition count.
     pub partitions: u32,
+    /// The damage that readers have met through this value and its clones.
+    pub findings: Findings,
 }
 
 impl Archive {
+    /// Names an archive without reading it.
+    pub fn new(bucket: Bucket, id: String, lineage: u64, partitions: u32) -> Self {
+        Self { bucket, id, lineage, partitions, findings: Findings::default() }
+    }
+
     /// The archive that a hub currently writes to `bucket`.
     pub fn of(hub: &HubView, bucket: Bucket) -> Self {
-        Self { bucket, id: hub.backup.archive.clone(), lineage: hub.lineage().0, partitions: hub.partitions }
+        Self::new(bucket, hub.backup.archive.clone(), hub.lineage().0, hub.partitions)
     }
 
     pub(crate) fn path(&self, name: &str) -> String {
@@ -188,6 +196,10 @@ impl Archive {
 
     pub(crate) fn page_path(&self, partition: u32, name: &str) -> String {
         self.partition_path(partition, &format!("pages/{name}"))
+    }
+
+    pub(crate) fn diverged(&self, partition: u32, from: u64, why: String) -> Error {
+        Error::Diverged { log: self.partition_path(partition, "log"), from, why }
     }
 
     /// Whether the store holds this archive, even if it has lost the descriptor.

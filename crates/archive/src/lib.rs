@@ -12,6 +12,7 @@ pub mod chain;
 pub mod damage;
 mod download;
 mod error;
+mod findings;
 pub mod frame;
 pub mod history;
 mod layout;
@@ -28,6 +29,7 @@ pub mod writer;
 
 pub use catalogs::FoundCatalog;
 pub use error::{Error, show_time};
+pub use findings::Findings;
 pub use layout::{Archive, Bucket, FOLDERS, descriptor_of};
 pub use store::{ListPage, Listed, Store};
 pub use timeline::{Cut, RestoreRange, Timeline};

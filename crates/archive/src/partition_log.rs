@@ -146,6 +146,7 @@ impl PartitionLog {
                 Ok(Some(outline))
             }
             Err(error) if error.is_damage() => {
+                self.archive.findings.note(&error);
                 self.listing.set(first, None);
                 self.damaged.insert(first, error);
                 Ok(None)

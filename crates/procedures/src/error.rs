@@ -75,9 +75,9 @@ impl OperationError {
             Self::Archive(Error::Denied(_)) => &codes::BACKUP_STORE_DENIED,
             Self::Archive(Error::Key(_)) => &codes::BACKUP_KEY,
             Self::Archive(Error::NoCreateOnly) => &codes::BACKUP_STORE_UNSUPPORTED,
-            Self::Archive(Error::Missing(_) | Error::Corrupt { .. } | Error::Inconsistent(_)) => {
-                &codes::BACKUP_DAMAGED
-            }
+            Self::Archive(
+                Error::Missing(_) | Error::Corrupt { .. } | Error::Inconsistent(_) | Error::Diverged { .. },
+            ) => &codes::BACKUP_DAMAGED,
             Self::Archive(Error::Newer(_)) => &codes::BACKUP_NEWER,
             Self::Archive(Error::Forked(_)) => &codes::BACKUP_FORKED,
             Self::Archive(Error::NoRestorePoint(_)) => &codes::NO_RESTORE_POINT,

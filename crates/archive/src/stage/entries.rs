@@ -17,7 +17,8 @@ use crate::{Archive, Error};
 pub struct Entries<'a> {
     archive: &'a Archive,
     partition: u32,
-    /// Index of the entry returned last, and of the last one wanted.
+    /// Index before the range, of the entry returned last, and of the last one wanted.
+    after: u64,
     index: u64,
     last: u64,
     /// First index and size of the segments that are not consumed yet.
@@ -46,6 +47,7 @@ impl<'a> Entries<'a> {
         Ok(Self {
             archive,
             partition,
+            after,
             index: after,
             last,
             segments,
@@ -79,9 +81,14 @@ impl<'a> Entries<'a> {
         if let (Some(read), Some((first, bytes))) =
             (self.download.next::<Segment>().await, self.segments.pop_front())
         {
-            let (segment, next) = (read?.0, self.index + 1);
+            let (segment, next) = (read.inspect_err(|it| self.archive.findings.note(it))?.0, self.index + 1);
             if first > next {
-                return Err(Error::Missing(self.archive.segment_path(self.partition, next)));
+                let missing = Error::Missing(self.archive.segment_path(self.partition, next));
+                // No segment need start between two runs, or where the range does.
+                if segment.run <= next && self.index > self.after {
+                    self.archive.findings.note(&missing);
+                }
+                return Err(missing);
             }
             let new = (first..).zip(segment.entries).filter(|(index, _)| *index >= next);
             self.fetched.extend(new.map(|(_, entry)| (first, entry)));

@@ -115,6 +115,7 @@ impl<'a> Source<'a> {
         cause: Error,
     ) -> Result<Self, Error> {
         if cause.is_damage() {
+            archive.findings.note(&cause);
             let mut snapshots =
                 archive.bucket.list_indexes(&archive.partition_path(partition, "snapshots")).await?;
             snapshots.retain(|index, _| *index < point.snapshot);
@@ -141,8 +142,9 @@ impl<'a> Source<'a> {
         let mut damage = None;
         let outcome = loop {
             self.read_ahead().await;
-            match self.load_snapshot(disk, path).await {
-                Ok(digest) => break self.replay(disk, path, digest).await,
+            let loaded = self.load_snapshot(disk, path).await;
+            match loaded.map_err(|error| self.locate(error, self.point.snapshot)) {
+                Ok(table) => break self.replay(table).await,
                 Err(error) if error.is_damage() => {
                     let cause = damage.get_or_insert(error).clone();
                     self = Box::pin(Self::open_older(
@@ -157,31 +159,32 @@ impl<'a> Source<'a> {
                 Err(error) => return Err(error),
             }
         };
-        outcome.map_err(|error| damage.filter(|_| error.is_damage()).unwrap_or(error))
+        outcome.map_err(|error| damage.filter(|_| error.object().is_some()).unwrap_or(error))
     }
 
-    async fn replay(&mut self, disk: &Arc<dyn Disk>, path: &Path, digest: u64) -> Result<StagedTable, Error> {
-        let mut table = StagedTable::open(disk, path)?;
-        let meta = table.view(view::meta)?;
-        if (meta.digest, meta.partition, meta.partitions)
-            != (digest, Some(PartitionId(self.partition)), self.archive.partitions)
-        {
-            let path = self.archive.manifest_path(self.partition, self.point.snapshot);
-            return Err(Error::Inconsistent(format!("the rows of {path} do not match their state digest")));
+    /// Gives a wrong state the first index that it may affect, and notes any damage.
+    fn locate(&self, mut error: Error, from: u64) -> Error {
+        if let Error::Inconsistent(why) = error {
+            error = self.archive.diverged(self.partition, from, why);
         }
+        self.archive.findings.note(&error);
+        error
+    }
+
+    async fn replay(&mut self, mut table: StagedTable) -> Result<StagedTable, Error> {
         while let Some((id, entry)) = self.entries.next_entry().await? {
-            table.replay(id, entry.as_ref())?;
+            table.replay(id, entry.as_ref()).map_err(|error| self.locate(error, table.confirmed() + 1))?;
         }
         table.checkpoint()?;
         Ok(table)
     }
 
-    /// Returns the state digest of the loaded rows.
-    async fn load_snapshot(&mut self, disk: &Arc<dyn Disk>, path: &Path) -> Result<u64, Error> {
+    async fn load_snapshot(&mut self, disk: &Arc<dyn Disk>, path: &Path) -> Result<StagedTable, Error> {
         let Self { archive, partition, manifest, pages, point, meter, entries: _ } = self;
         let mut file = snapshot::SnapshotWriter::begin(Arc::clone(disk), path, table::options())?;
         let mut digest = 0_u64;
-        let mismatch = |why: String| Error::corrupt(&archive.manifest_path(*partition, point.snapshot), why);
+        let name = archive.manifest_path(*partition, point.snapshot);
+        let mismatch = |why: String| Error::Inconsistent(format!("{name}: {why}"));
         let mut last_key = None;
         while let Some((page, bytes)) = pages.next::<Page>().await.transpose()? {
             if !last_key.iter().chain(&page.keys).is_sorted_by(|one, next| one < next) {
@@ -201,7 +204,14 @@ impl<'a> Source<'a> {
             finished => drop(finished?),
         }
         snapshot::adopt(&**disk, path)?;
-        Ok(digest)
+        let mut table = StagedTable::open(disk, path)?;
+        let meta = table.view(view::meta)?;
+        if (meta.digest, meta.partition, meta.partitions)
+            != (digest, Some(PartitionId(*partition)), archive.partitions)
+        {
+            return Err(mismatch("its rows do not match their state digest".to_owned()));
+        }
+        Ok(table)
     }
 }
 

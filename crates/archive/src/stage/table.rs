@@ -31,6 +31,8 @@ pub(super) fn options() -> Options {
 pub struct StagedTable {
     tables: Tables,
     applied: LogId,
+    /// The last entry whose digest matched, or else the position at which the file was opened.
+    confirmed: u64,
     rows: WorkingSet,
     unwritten: BTreeMap<Key, Option<Bytes>>,
     /// Bytes changed since the last checkpoint.
@@ -43,12 +45,17 @@ impl StagedTable {
         let tables = Tables::open(Arc::clone(disk), path, options())?;
         let Applied { term, index, .. } = tables.applied()?;
         let (applied, rows) = (LogId { term, index }, WorkingSet::new());
-        Ok(Self { tables, applied, rows, unwritten: BTreeMap::new(), changed_bytes: 0 })
+        Ok(Self { tables, applied, confirmed: index, rows, unwritten: BTreeMap::new(), changed_bytes: 0 })
     }
 
     /// The last entry in the rows.
     pub fn applied(&self) -> LogId {
         self.applied
+    }
+
+    /// The last index at which the state is known to equal the leader's.
+    pub fn confirmed(&self) -> u64 {
+        self.confirmed
     }
 
     /// Runs one of the engine's views, loading the rows that it needs.
@@ -66,12 +73,13 @@ impl StagedTable {
     pub fn replay(&mut self, id: LogId, entry: Option<&Entry>) -> Result<Effects, Error> {
         let mut effects = Effects::none();
         if let Some(entry) = entry {
-            if let Some(Command::Maintain(Maintain { digest: Some(live), .. })) = &entry.command
-                && self.view(view::meta)?.digest != *live
-            {
-                return Err(Error::Inconsistent(format!(
-                    "the state before entry {id} differs from the leader's"
-                )));
+            if let Some(Command::Maintain(Maintain { digest: Some(live), .. })) = &entry.command {
+                if self.view(view::meta)?.digest != *live {
+                    return Err(Error::Inconsistent(format!(
+                        "the state before entry {id} differs from the leader's"
+                    )));
+                }
+                self.confirmed = id.index;
             }
             self.bound_memory()?;
             effects = loop {

@@ -86,7 +86,7 @@ fn replay_refuses_a_newer_or_different_entry_in_an_intact_object() {
         restore_with(|entry| entry.cluster_version = CLUSTER_VERSION + 1),
         Err(Error::Newer(path.clone()))
     );
-    assert!(matches!(restore_with(|entry| entry.command = None), Err(Error::Inconsistent(_))));
+    assert!(matches!(restore_with(|entry| entry.command = None), Err(Error::Diverged { from: 4, .. })));
 }
 
 #[test]

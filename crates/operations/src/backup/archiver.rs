@@ -172,7 +172,7 @@ impl Host for Leader {
     fn archive(&self, config: &BackupConfig) -> Result<Archive, OperationError> {
         self.service.node.faults.check_archive(Some(self.hub.id().0))?;
         let (bucket, id) = (self.service.stores.bucket(&config.url)?, config.archive.clone());
-        Ok(Archive { bucket, id, lineage: self.hub.lineage().0, partitions: self.hub.partitions() })
+        Ok(Archive::new(bucket, id, self.hub.lineage().0, self.hub.partitions()))
     }
 
     async fn retained(&self, bytes_max: usize) -> Result<(MaintenanceStatus, Vec<LogEntry>), Unavailable> {

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use archive::history::HubNames;
+use archive::objects::Descriptor;
 use archive::{Archive, Bucket, retention};
 use bytes::Bytes;
 use engine::catalog::HubView;
@@ -14,6 +16,8 @@ use procedures::OperationError;
 use tokio::sync::Semaphore;
 
 use super::{TRANSFERS_MAX, off_runtime, store};
+
+const REPORT_WAIT: Duration = Duration::from_secs(10);
 
 /// Connects to object stores with a node's credentials, and limits how many archives the node stages at once.
 #[derive(Debug)]
@@ -91,6 +95,17 @@ impl ObjectStores {
         read_pinned(pin, work).await
     }
 
+    /// Reports the damage that a list or a plan has met. Those never write to the archive of another cluster.
+    pub(super) async fn report_findings(&self, archives: &[(Archive, Descriptor)]) {
+        for (archive, descriptor) in archives {
+            if !archive.findings.is_empty()
+                && self.node.catalog().backups().await.is_ok_and(|it| it.cluster == descriptor.cluster)
+            {
+                report_damage(archive).await;
+            }
+        }
+    }
+
     /// Best effort, so that read-only credentials suffice. Without the pin, retention can make a reader fail.
     pub(super) async fn pin(&self, archive: &Archive) -> Option<Pin> {
         let may_pin = Box::pin(self.may_pin(archive)).await;
@@ -102,19 +117,21 @@ impl ObjectStores {
     }
 }
 
-/// Runs `work` off the runtime. If it may write to the archive, it marks a corrupt object, which no listing shows.
+/// Runs `work` off the runtime. If it may write to the archive, it reports the damage that it has met.
 pub(super) async fn read_pinned<T: Send + 'static>(
     pin: Option<Pin>,
     work: impl AsyncFnOnce() -> Result<T, OperationError> + Send + 'static,
 ) -> Result<T, OperationError> {
-    let error = match off_runtime(work).await {
-        Err(OperationError::Archive(error @ archive::Error::Corrupt { .. })) => error,
-        outcome => return outcome,
-    };
+    let outcome = off_runtime(work).await;
     if let Some(pin) = &pin {
-        drop(archive::damage::mark(&pin.archive, std::slice::from_ref(&error)).await);
+        report_damage(&pin.archive).await;
     }
-    Err(error.into())
+    outcome
+}
+
+/// Best effort: a verification finds the damage too.
+async fn report_damage(archive: &Archive) {
+    drop(tokio::time::timeout(REPORT_WAIT, Box::pin(archive::damage::report(archive))).await);
 }
 
 /// Removes a retention pin on drop, so also when its reader is cancelled. One that is left behind expires.

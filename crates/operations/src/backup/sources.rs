@@ -97,7 +97,9 @@ impl BackupService {
     /// Finds a cut in what the store holds now.
     pub async fn archived_point(&self, selector: &Selector) -> Result<RestorePoint, OperationError> {
         let history = self.history(selector).await?;
-        let why = match history.point(selector.at).await {
+        let found = history.point(selector.at).await;
+        Box::pin(self.stores.report_findings(&history.archives())).await;
+        let why = match found {
             Err(Error::NoRestorePoint(why)) => why,
             found => return Ok(found?),
         };

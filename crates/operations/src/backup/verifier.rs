@@ -1,9 +1,10 @@
 //! The catalog leader's schedule for each backup: a listing every hour, and a verification and retention every day.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::damage::Markers;
 use archive::{Archive, Error, retention};
 use engine::catalog::HubView;
 use engine::time::Timestamp;
@@ -30,6 +31,8 @@ struct Upkeep {
     /// Exists while there is a health finding.
     finding: Option<BackupReporter>,
     listed: Timestamp,
+    /// The damage that readers had reported before that listing.
+    reported: BTreeSet<String>,
     /// The time of the verification after which retention last ran.
     pruned: Timestamp,
     /// Why the store refused that run's deletes.
@@ -43,6 +46,7 @@ impl BackupService {
         let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
         let has_passed = last.as_ref().is_some_and(|it| it.error.is_empty());
         let age = self.now().since(last.as_ref().map_or(descriptor.started, |it| it.at).into());
+        let reported = Markers::load(&archive).await?.pending();
         if age >= if has_passed { every } else { every / CHECKS_PER_INTERVAL } {
             let selector =
                 Selector { hub: hub.name.clone(), archive: Some(archive.id.clone()), ..Selector::default() };
@@ -51,12 +55,14 @@ impl BackupService {
                 Err(error @ OperationError::Hub(_)) => return Err(error),
                 Err(error) => return Ok(Some(error.record())),
             }
-        } else if age.min(self.now().since(upkeep.listed)) >= every / CHECKS_PER_INTERVAL {
+        } else if age.min(self.now().since(upkeep.listed)) >= every / CHECKS_PER_INTERVAL
+            || !reported.is_subset(&upkeep.reported)
+        {
             match Box::pin(list_archive(&archive)).await {
                 Err(error) if error.is_damage() => self.record_verdict(hub, Err(error)).await?,
                 listed => listed?,
             }
-            upkeep.listed = self.now();
+            (upkeep.listed, upkeep.reported) = (self.now(), reported);
         }
         let Some(last) = last else { return Ok(None) };
         if upkeep.pruned != last.at.into() && self.may_prune(&archive).await? {
@@ -136,6 +142,7 @@ impl Job for Verifier {
                     feed: FeedReporter::of_verifier(),
                     finding: None,
                     listed: Timestamp::ZERO,
+                    reported: BTreeSet::new(),
                     pruned: Timestamp::ZERO,
                     not_pruned: None,
                 });

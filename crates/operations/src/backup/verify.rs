@@ -23,6 +23,7 @@ pub struct Verified {
     pub point: RestorePoint,
     /// Orchestration instances in it.
     pub instances: u64,
+    worked_around: Vec<Error>,
 }
 
 impl BackupService {
@@ -72,11 +73,13 @@ impl BackupService {
         let mut audited = Ok(());
         for (archive, descriptor) in self.archives(selector).await?.1 {
             let (source, meter) = (archive.clone(), Arc::clone(&meter));
-            let point = staged.as_ref().ok().map(|it| &it.point).filter(|it| it.archive.id == archive.id);
-            let cut = point.map(|it| it.cut.points.clone()).unwrap_or_default();
+            let here = staged.as_ref().ok().filter(|it| it.point.archive.id == archive.id);
+            let (cut, met) =
+                here.map(|it| (it.point.cut.points.clone(), it.worked_around.clone())).unwrap_or_default();
             let may_write = Box::pin(self.stores.may_pin(&archive)).await;
-            let work =
-                async move || Ok(read_archive(&source, &descriptor.cluster, &cut, &meter, may_write).await?);
+            let work = async move || {
+                Ok(read_archive(&source, &descriptor.cluster, (&cut, met), &meter, may_write).await?)
+            };
             audited = audited.and(self.stores.staging(&archive, work).await);
         }
         if let Some(view) = own {
@@ -112,7 +115,7 @@ impl BackupService {
         meter: Arc<Meter>,
     ) -> Result<Verified, OperationError> {
         let (point, scratch) = (self.restore_point(selector).await?, self.scratch());
-        let archive = point.archive.clone();
+        let (archive, is_audited) = (point.archive.clone(), selector.at.is_none());
         let work = async move || {
             let (paths, mut instances) = (vec![scratch.path.clone(); point.cut.points.len()], 0);
             stage_hub(
@@ -125,7 +128,9 @@ impl BackupService {
                 },
             )
             .await?;
-            Ok(Verified { point, instances })
+            // The audit that follows fails for the damage that staging has worked around.
+            let worked_around = if is_audited { point.archive.findings.take() } else { Vec::new() };
+            Ok(Verified { point, instances, worked_around })
         };
         self.stores.staging(&archive, work).await
     }
@@ -135,12 +140,14 @@ impl BackupService {
 async fn read_archive(
     archive: &Archive,
     cluster: &str,
-    staged: &[CutPoint],
+    (staged, mut found): (&[CutPoint], Vec<Error>),
     meter: &Meter,
     may_write: bool,
 ) -> Result<(), Error> {
     let markers = Markers::load(archive).await?;
-    let mut found = Timeline::load(archive).await?.audit(Some(meter), staged).await?;
+    // Only a replay shows a wrong state. The audit finds the rest again, unless it has expired.
+    found.retain(|error| error.object().is_none());
+    found.extend(Timeline::load(archive).await?.audit(Some(meter), staged).await?);
     found.extend(archive.bucket.audit_catalogs(cluster).await?);
     if !may_write {
         return found.into_iter().find(|error| !markers.has(error)).map_or(Ok(()), Err);

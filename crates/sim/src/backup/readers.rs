@@ -33,7 +33,7 @@ impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         if matches!(error, Error::Unavailable(_)) {
             Self::Retry
-        } else if matches!(error, Error::Inconsistent(_)) {
+        } else if matches!(error, Error::Inconsistent(_) | Error::Diverged { .. }) {
             ReplayMatchesLive.because(error).into()
         } else {
             AdvertisedCutsRestore.because(error).into()
