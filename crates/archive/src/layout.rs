@@ -198,7 +198,8 @@ impl Archive {
         self.partition_path(partition, &format!("pages/{name}"))
     }
 
-    pub(crate) fn diverged(&self, partition: u32, from: u64, why: String) -> Error {
+    /// The error for a replay whose state is wrong from this index on.
+    pub fn diverged(&self, partition: u32, from: u64, why: String) -> Error {
         Error::Diverged { log: self.partition_path(partition, "log"), from, why }
     }
 

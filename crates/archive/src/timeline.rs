@@ -90,6 +90,14 @@ impl Timeline {
         Err(Error::NoRestorePoint(explain(at, &ranges) + &damage.unwrap_or_default()))
     }
 
+    /// The newest cut that goes no further than these indexes, unless it would have to move back across a gap.
+    pub async fn cut_within(&mut self, bounds: &[u64]) -> Result<Option<Cut>, Error> {
+        let ends = for_partitions(self.logs.iter_mut().zip(bounds).map(|(log, it)| log.at_or_before(*it)));
+        let Some(ends) = ends.await?.into_iter().collect::<Option<Vec<Position>>>() else { return Ok(None) };
+        let at = self.logs.iter().zip(&ends).map(|(log, end)| log.through(end)).min().unwrap_or_default();
+        self.make_consistent(at, ends).await
+    }
+
     /// The last archived index of each partition. Together they need not be a consistent cut.
     pub async fn ends(&mut self) -> Result<Vec<u64>, Error> {
         let ends = for_partitions(self.logs.iter_mut().map(|log| log.at_or_before(END))).await?;

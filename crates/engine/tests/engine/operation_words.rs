@@ -8,9 +8,9 @@ use engine::catalog::drills::{
     Drill, DrillStep, Fault, Progress, StopFault, StoredReport, UpdateDrill, drills,
 };
 use engine::catalog::recovery::{
-    AdoptedTable, CursorReport, DataLossDecision, DataLossHandler, PartitionRecovery, RecoveryJob,
-    RecoveryPolicy, RecoveryStep, SealReport, Selection, Selections, SetRecoveryPolicy, UpdateRecovery,
-    recoveries,
+    AdoptedTable, CursorReport, DataLossDecision, DataLossHandler, Divergence, PartitionRecovery,
+    RecoveryJob, RecoveryPolicy, RecoveryStep, SealReport, Selection, Selections, SetRecoveryPolicy,
+    UpdateRecovery, recoveries,
 };
 use engine::catalog::services::{
     Artifact, AssignService, ChangeService, Definition, ServiceAction, services,
@@ -245,6 +245,7 @@ fn recovery(line: &Line<'_>) -> Command {
         "replicated" => RecoveryStep::Replicated(()),
         "thawed" => RecoveryStep::Thawed(()),
         "abandon" => RecoveryStep::Abandon(()),
+        "diverged" => RecoveryStep::Diverged(Divergence { partition: 0, from: line.number("from") }),
         "blocked" => RecoveryStep::Blocked(line.value("why")),
         other => panic!("no recovery step {other:?}"),
     };

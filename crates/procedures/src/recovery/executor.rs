@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use archive::Error;
 use engine::catalog::HubView;
 use engine::catalog::backup::RestoreJob;
-use engine::catalog::recovery::{CursorReport, RecoveryJob, RecoveryStep, SealReport, Selections, Task};
+use engine::catalog::recovery::{
+    CursorReport, Divergence, RecoveryJob, RecoveryStep, SealReport, Selections, Task,
+};
 use engine::id::{Lineage, NodeId, PartitionId};
 use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_SUPERSEDED, Operation};
 use engine::serving::Group;
@@ -29,7 +32,14 @@ impl<H: RecoveryHost> Executor<'_, H> {
             Task::Seal => RecoveryStep::Sealed(self.seal().await?),
             Task::Select => RecoveryStep::Selected(self.select().await?),
             Task::Fence => self.fence().await.map(RecoveryStep::Fenced)?,
-            Task::Stage(part) => RecoveryStep::Cursors(staging::stage(host, job, part).await?),
+            Task::Stage(part) => match staging::stage(host, job, part).await {
+                Err(OperationError::Archive(Error::Diverged { from, why, .. })) => {
+                    return self
+                        .report_divergence(Divergence { partition: part.partition, from }, &why)
+                        .await;
+                }
+                staged => RecoveryStep::Cursors(staged?),
+            },
             Task::Announce(partition) => {
                 let failed =
                     |why| blocked(format!("partition {partition} did not report its message cursors: {why}"));
@@ -41,6 +51,18 @@ impl<H: RecoveryHost> Executor<'_, H> {
             Task::Thaw => self.thaw().await.map(RecoveryStep::Thawed)?,
         };
         report(host, job, step).await
+    }
+
+    /// Makes the catalog leader select again. Before cluster version 6, the catalog refuses that.
+    async fn report_divergence(&self, found: Divergence, why: &str) -> Result<Progress, OperationError> {
+        match report(self.host, self.job, RecoveryStep::Diverged(found)).await {
+            Err(OperationError::Coded(..)) => Err(blocked(format!(
+                "the backup of partition {} replays to a wrong state ({why}); to continue from the replicas, run \
+                 `outlast backup disable {}` and plan again",
+                found.partition, self.job.name
+            ))),
+            reported => reported,
+        }
     }
 
     fn groups(&self) -> Vec<Group> {

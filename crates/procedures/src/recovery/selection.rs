@@ -150,13 +150,18 @@ async fn select_one(
     let (listed, committed) =
         Box::pin(join(last_archived(archive, partition), committed_end(archive, partition))).await;
     let committed = committed?;
-    let end = match listed {
-        Ok(Some(last)) if check == Check::Objects && choose(job, part, Some(last))?.from_archive => {
+    let end = match (listed, part.diverged_from) {
+        (Err(error), _) if !error.is_damage() => return Err(error.into()),
+        (_, Some(from)) => {
+            let why = format!("replaying it gives a wrong state from entry {from} on");
+            let end = Box::pin(intact_end(archive, partition, from.saturating_sub(1))).await?;
+            IntactEnd { damage: Some(Error::Inconsistent(why)), ..end }
+        }
+        (Ok(Some(last)), None) if check == Check::Objects && choose(job, part, Some(last))?.from_archive => {
             Box::pin(intact_end(archive, partition, last.index.max(committed))).await?
         }
-        Ok(last) => IntactEnd { last, ..IntactEnd::default() },
-        Err(error) if error.is_damage() => Box::pin(intact_end(archive, partition, LOG_END)).await?,
-        Err(error) => return Err(error.into()),
+        (Ok(last), None) => IntactEnd { last, ..IntactEnd::default() },
+        (Err(_), None) => Box::pin(intact_end(archive, partition, LOG_END)).await?,
     };
     let damage = end.damage.as_ref().map(|why| format!("; the backup is damaged: {why}")).unwrap_or_default();
     let mut selection = choose(job, part, end.last).map_err(|why| no_source(format!("{why}{damage}")))?;
@@ -177,10 +182,18 @@ async fn at_cut(
     check: Check,
 ) -> Result<Option<Vec<Selection>>, Error> {
     let before_damage = found.iter().filter(|it| it.1.damage.is_some()).map(|it| it.1.at).min();
-    let cut = Timeline::load(archive).await?.cut(before_damage).await?;
+    let bounds: Vec<u64> = found.iter().map(|it| it.0.last.index).collect();
+    let mut timeline = Timeline::load(archive).await?;
+    let cut = match Box::pin(timeline.cut_within(&bounds)).await? {
+        Some(cut) => cut,
+        None => timeline.cut(before_damage).await?,
+    };
     let (mut selections, meter) = (Vec::new(), Meter::default());
     for ((part, (whole, _)), point) in job.partitions.iter().zip(found).zip(cut.points) {
         let (partition, index) = (part.partition, point.index);
+        if part.diverged_from.is_some_and(|from| from <= index) {
+            return Ok(None);
+        }
         if index == whole.last.index {
             selections.push(whole.clone());
             continue;

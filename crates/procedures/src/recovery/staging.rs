@@ -87,12 +87,18 @@ pub(super) async fn stage(
     let work = async move || {
         let (index, meter) = (part.selected.base_through, Meter::default());
         let point = recovery::archived_point(&source, partition, index).await?;
-        let point = point.ok_or_else(|| {
+        let point = point.filter(|it| it.index == index).ok_or_else(|| {
             blocked(format!("the backup no longer holds entry {index} of partition {partition}"))
         })?;
         let mut table =
             Source::open(&source, partition, point, &meter).await?.stage(&files.disk, &path).await?;
-        Ok(recovery::replay_tail(&mut table, &part, (&SealedLog::default(), &tail))?)
+        match recovery::replay_tail(&mut table, &part, (&SealedLog::default(), &tail)) {
+            // The first digest after the archive's last entries is in the tail.
+            Err(Error::Inconsistent(why)) if table.confirmed() < index => {
+                Err(source.diverged(partition, table.confirmed() + 1, why).into())
+            }
+            replayed => Ok(replayed?),
+        }
     };
     host.write_staged(group, Some(archive), Work::new(work)).await
 }

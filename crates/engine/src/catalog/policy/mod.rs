@@ -153,7 +153,7 @@ impl Command {
             Self::ChangeLink(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE),
             Self::SetRecoveryPolicy(it) => Policy::of(it.policy.operation(), &it.hub, &it.policy.to_string()),
             Self::BeginRecovery(it) => Policy::of(Op::BeginRecovery, &it.name, &format!("plan {}", it.plan)),
-            Self::UpdateRecovery(it) => Policy::job_step(it.audit_text(), RECOVERY_SINCE),
+            Self::UpdateRecovery(it) => Policy::job_step(it.audit_text(), it.since()),
             Self::ChangeService(it) => it.audit_text().into(),
             Self::BeginUpgrade(it) => it.audit_text().into(),
             Self::UpdateUpgrade(it) => Policy::of(Op::UpdateUpgrade, &it.id, &it.summary),

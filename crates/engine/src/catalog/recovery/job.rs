@@ -187,6 +187,9 @@ pub struct PartitionRecovery {
     /// State digest of the table that founds the new lineage.
     #[prost(fixed64, optional, tag = "7")]
     pub digest: Option<u64>,
+    /// The index from which the archive is not used, because replaying it gave a wrong state.
+    #[prost(uint64, optional, tag = "20")]
+    pub diverged_from: Option<u64>,
 }
 
 impl PartitionRecovery {

@@ -12,7 +12,7 @@ pub use job::{
     Selection, Trigger,
 };
 pub use policy::{DataLossHandler, RecoveryPolicy, SetRecoveryPolicy};
-pub use steps::{AdoptedTable, RecoveryStep, SealReport, Selections, UpdateRecovery};
+pub use steps::{AdoptedTable, Divergence, RecoveryStep, SealReport, Selections, UpdateRecovery};
 pub use tasks::Task;
 
 use super::backup::Origin;

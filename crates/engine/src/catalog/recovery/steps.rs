@@ -19,7 +19,7 @@ pub struct UpdateRecovery {
     #[prost(uint64, tag = "2")]
     pub attempt: u64,
     /// Absent if a later version wrote the entry.
-    #[prost(oneof = "RecoveryStep", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "RecoveryStep", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20")]
     pub step: Option<RecoveryStep>,
 }
 
@@ -56,6 +56,20 @@ pub enum RecoveryStep {
     /// A task failed for this reason, and will be retried.
     #[prost(string, tag = "12")]
     Blocked(String),
+    /// The selected part of the archive replays to a wrong state, so the selection starts over.
+    #[prost(message, tag = "20")]
+    Diverged(Divergence),
+}
+
+/// The part of an archive that a founder could not use.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Divergence {
+    /// Its partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The first index whose state no digest confirms.
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
 }
 
 /// The sealed replicas of one node.
@@ -89,6 +103,16 @@ pub struct AdoptedTable {
 }
 
 impl UpdateRecovery {
+    /// The cluster version that introduced the step.
+    pub fn since(&self) -> u32 {
+        const DIVERGED_SINCE: u32 = 6;
+        if matches!(self.step, Some(RecoveryStep::Diverged(_))) {
+            DIVERGED_SINCE
+        } else {
+            super::RECOVERY_SINCE
+        }
+    }
+
     /// The audit event of a step that decides the outcome. The words never change.
     pub fn audit_text(&self) -> Option<AuditText> {
         let (operation, detail) = match self.step.as_ref()? {
@@ -104,6 +128,7 @@ impl UpdateRecovery {
             | RecoveryStep::Cursors(_)
             | RecoveryStep::Adopted(_)
             | RecoveryStep::Replicated(())
+            | RecoveryStep::Diverged(_)
             | RecoveryStep::Blocked(_) => return None,
         };
         Some((operation, self.id.to_string(), detail.to_owned()))
@@ -129,6 +154,7 @@ impl RecoveryJob {
                 Stage::Staging
             }
             (Stage::Staging, Step::Cursors(report)) => self.on_cursors(report)?,
+            (Stage::Staging, Step::Diverged(found)) => self.on_diverged(*found)?,
             (Stage::Adopting, Step::Adopted(table)) => self.on_adopted(*table)?,
             (_, Step::Decide(decision)) if decision.is_automatic && self.decision.is_some() => return None,
             (Stage::AwaitingDecision | Stage::Replicating, Step::Decide(decision)) => {
@@ -164,11 +190,27 @@ impl RecoveryJob {
         }
         for part in &mut self.partitions {
             part.replicas.extend(report.replicas.get(&part.partition).cloned());
+        }
+        Some(self.select_again())
+    }
+
+    /// Each report shortens the usable archive, so the selections come to an end.
+    fn on_diverged(&mut self, Divergence { partition, from }: Divergence) -> Option<RecoveryStage> {
+        let part = self.partitions.iter_mut().find(|it| it.partition == partition)?;
+        if part.diverged_from.is_some_and(|known| known <= from) {
+            return None;
+        }
+        part.diverged_from = Some(from);
+        Some(self.select_again())
+    }
+
+    fn select_again(&mut self) -> RecoveryStage {
+        for part in &mut self.partitions {
             (part.complete_until, part.digest, part.repairs) = (None, None, Vec::new());
         }
         self.cursors.clear();
         self.attempt += 1;
-        Some(RecoveryStage::Sealing)
+        RecoveryStage::Sealing
     }
 
     fn on_selected(&mut self, selected: &[Selection]) -> Option<RecoveryStage> {
