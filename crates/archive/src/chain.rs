@@ -218,20 +218,20 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// The restorable parts of the log, oldest first.
-    pub(crate) async fn spans(&mut self) -> Result<Vec<Span>, Error> {
+    /// The restorable parts of the log from the snapshot `base` on, oldest first.
+    pub(crate) async fn spans(&mut self, base: u64) -> Result<Vec<Span>, Error> {
         self.read_suspects(0, END).await?;
         let (mut spans, mut before, mut budget) = (Vec::new(), END, RECENT_SEGMENTS);
         while let Some(end) = self.at_or_before(before).await? {
             before = end.run - 1;
-            let mut snapshots = self.snapshots_in(end.run, end.index);
+            let mut snapshots = self.snapshots_in(end.run.max(base), end.index);
             let Some(&oldest) = snapshots.first() else { continue };
             let mut recent = end.index + 1;
             while budget > 0
                 && let Some(snapshot) = snapshots.pop()
             {
                 budget = budget.saturating_sub(self.listing.range(snapshot, recent - 1).await?.len());
-                recent = snapshot;
+                (recent, self.searched_from) = (snapshot, self.searched_from.min(snapshot));
             }
             let mut holes = self.holes(end.run, recent, end.index).await?;
             for index in Vec::from_iter(self.damaged.range(oldest..recent).map(|(index, _)| *index)) {
@@ -269,11 +269,23 @@ impl PartitionLog {
         Ok(None)
     }
 
+    /// The number and the size of the objects that an audit reads. `None` if [`Self::spans`] has not listed them all.
+    pub(crate) async fn size(&mut self) -> Result<Option<(usize, u64)>, Error> {
+        let oldest = self.snapshots.first().copied().unwrap_or(END);
+        if self.searched_from > oldest {
+            return Ok(None);
+        }
+        let segments = self.listing.range(oldest, END).await?;
+        let pages = self.archive.bucket.list(&self.archive.partition_path(self.partition, "pages")).await?;
+        let bytes = segments.iter().map(|it| it.1).chain(pages.iter().map(|it| it.bytes)).sum();
+        Ok(Some((segments.len() + pages.len() + self.snapshots.len(), bytes)))
+    }
+
     /// Checks every snapshot from `base` on and the log after them. Returns the damage.
     ///
     /// With a meter, it reads every object but the segments that `staged` has used.
     pub(crate) async fn audit(
-        mut self,
+        &mut self,
         base: u64,
         meter: Option<&Meter>,
         staged: CutPoint,

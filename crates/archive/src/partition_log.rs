@@ -74,6 +74,8 @@ pub(crate) struct PartitionLog {
     pub(crate) checked: BTreeMap<u64, Option<Error>>,
     /// Whether a search for holes has passed over segments without a tally.
     pub(crate) has_skipped: bool,
+    /// The snapshot from which `spans` has searched the log for holes.
+    pub(crate) searched_from: u64,
     head: Option<Head>,
     /// The last heads of earlier runs, from the segments that were fetched.
     previous_heads: Vec<Head>,
@@ -103,6 +105,7 @@ impl PartitionLog {
             damaged: BTreeMap::new(),
             checked: BTreeMap::new(),
             has_skipped: false,
+            searched_from: END,
             head,
             previous_heads: Vec::new(),
             outlines: BTreeMap::new(),

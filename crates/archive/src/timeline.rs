@@ -162,9 +162,35 @@ impl Timeline {
     ///
     /// Of a long log it checks the recent part, and the places where an [audit](Self::audit) has found damage.
     pub async fn ranges(&mut self) -> Result<Vec<RestoreRange>, Error> {
+        self.ranges_from(&vec![0; self.logs.len()]).await
+    }
+
+    /// The time from which [`Self::ranges`] has found every needed object in the store; `None` if there is none.
+    pub async fn checked_from(&mut self) -> Result<Option<Timestamp>, Error> {
+        let bases: Vec<u64> = self.logs.iter().map(|log| log.searched_from).collect();
+        let ranges = self.ranges_from(&bases).await?;
+        Ok(ranges.first().map(|it| it.from).filter(|_| self.logs.iter().all(|log| !log.has_skipped)))
+    }
+
+    /// The number and the size of the objects that [`Self::read_all`] reads, if [`Self::ranges`] has listed them all.
+    pub async fn size(&mut self) -> Result<Option<(usize, u64)>, Error> {
+        let sizes = for_partitions(self.logs.iter_mut().map(PartitionLog::size)).await?;
+        Ok(sizes.into_iter().try_fold((0, 0), |sum, it| Some((sum.0 + it?.0, sum.1 + it?.1))))
+    }
+
+    /// Reads every object of a small archive, so that later calls know of altered bytes. It can be cancelled.
+    pub async fn read_all(&mut self) -> Result<(), Error> {
+        let meter = Meter::default();
+        for_partitions(self.logs.iter_mut().map(|log| log.audit(0, Some(&meter), CutPoint::default())))
+            .await?;
+        self.logs.iter_mut().for_each(|log| log.has_skipped = false);
+        Ok(())
+    }
+
+    async fn ranges_from(&mut self, bases: &[u64]) -> Result<Vec<RestoreRange>, Error> {
         loop {
             let known = self.damaged_segments();
-            let ranges = self.intersect_spans().await?;
+            let ranges = self.intersect_spans(bases).await?;
             if self.damaged_segments() == known {
                 return Ok(ranges);
             }
@@ -191,12 +217,9 @@ impl Timeline {
     /// With a meter it also reads them all, except for the segments of a cut that the caller has just `staged`.
     pub async fn audit(mut self, meter: Option<&Meter>, staged: &[CutPoint]) -> Result<Vec<Error>, Error> {
         let (bases, mut audits, mut damage) = (self.bases().await?, Vec::new(), Vec::new());
-        for (partition, log) in self.logs.into_iter().enumerate() {
-            audits.push(log.audit(
-                bases[partition],
-                meter,
-                staged.get(partition).copied().unwrap_or_default(),
-            ));
+        for (partition, mut log) in self.logs.into_iter().enumerate() {
+            let (base, staged) = (bases[partition], staged.get(partition).copied().unwrap_or_default());
+            audits.push(async move { log.audit(base, meter, staged).await });
         }
         while !audits.is_empty() {
             let some = for_partitions(audits.drain(..CONCURRENT_AUDITS.min(audits.len())));
@@ -218,8 +241,9 @@ impl Timeline {
         Ok(vec![0; self.logs.len()])
     }
 
-    async fn intersect_spans(&mut self) -> Result<Vec<RestoreRange>, Error> {
-        let mut spans = for_partitions(self.logs.iter_mut().map(PartitionLog::spans)).await?;
+    async fn intersect_spans(&mut self, bases: &[u64]) -> Result<Vec<RestoreRange>, Error> {
+        let mut spans =
+            for_partitions(self.logs.iter_mut().zip(bases).map(|(log, base)| log.spans(*base))).await?;
         let mut ranges = Vec::new();
         // Intersects the partitions' oldest spans, then drops the span that ends first.
         while let Some(oldest) = spans.iter().map(|of| of.first().cloned()).collect::<Option<Vec<_>>>() {

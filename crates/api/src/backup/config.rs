@@ -132,7 +132,7 @@ pub struct BackupVerification {
     pub verified: Option<String>,
 }
 
-/// Selects archives. Either parameter requires the recovery-admin role for all hubs.
+/// Selects archives. `from` and `archive` require the recovery-admin role for all hubs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
@@ -141,6 +141,8 @@ pub struct ArchiveQuery {
     pub from: Option<String>,
     /// Archive ID.
     pub archive: Option<String>,
+    /// Checks only that objects are present, even in a small archive. For callers that poll.
+    pub presence_only: Option<bool>,
 }
 
 /// The archives that hold a task hub's history.
@@ -173,6 +175,43 @@ pub struct BackupArchive {
     /// An object that is missing or corrupt. The ranges leave out the times that need it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<Warning>,
+    /// The evidence for the ranges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked: Option<ArchiveCheck>,
+}
+
+/// What a list has checked of an archive. Only a verification also replays the log.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ArchiveCheck {
+    /// When the check began.
+    pub at: String,
+    /// The store holds every object that the restore points from this time on need. Earlier ones are unchecked, and
+    /// all are if this is absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// Whether all those objects were also read, and matched their hashes.
+    pub contents: bool,
+    /// The last check of the whole archive that its owner recorded.
+    pub verification: BackupVerification,
+}
+
+impl ArchiveCheck {
+    /// Two sentences: what was checked now, and the last verification.
+    pub fn summary(&self) -> String {
+        let now = match &self.from {
+            _ if self.contents => "read every object and checked its hash".to_owned(),
+            Some(from) => format!(
+                "checked that the objects for times from {from} on are present, but not their contents"
+            ),
+            None => "could not check that all objects are present".to_owned(),
+        };
+        let before = match (&self.verification.at, &self.verification.error) {
+            (None, _) => "No verification is recorded".to_owned(),
+            (Some(at), None) => format!("The last verification passed at {at}"),
+            (Some(at), Some(_)) => format!("The last verification FAILED at {at}"),
+        };
+        format!("At {}, {now}. {before}.", self.at)
+    }
 }
 
 /// An interval between two restore points.

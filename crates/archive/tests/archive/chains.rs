@@ -12,7 +12,7 @@ use engine::catalog::backup::BACKUP_SINCE;
 use engine::partition::maintenance::{ArchiveProgress, Barrier, Maintenance, Operation};
 use prost::Message;
 
-use crate::support::{Leader, MemoryStore, hub, segment_path, time, wait};
+use crate::support::{Leader, MemoryStore, hub, restore, segment_path, time, wait};
 
 /// Uploads a segment for each entry through `last`. Entry N has the time 10 N.
 fn extend(store: &MemoryStore, leader: &mut Leader, last: u64) {
@@ -90,7 +90,8 @@ fn a_restore_falls_back_from_a_damaged_snapshot() {
         let (store, leader) = two_snapshots();
         let path = store.objects().keys().rfind(|it| it.contains(folder)).unwrap().clone();
         flip_bit(&store, &path);
-        assert_eq!(store.restore(None).unwrap(), [leader.state()]);
+        assert_eq!(restore(&leader.archive, None).unwrap(), [leader.state()]);
+        assert_eq!(leader.archive.findings.take()[0].object(), Some(path.as_str()));
         assert_eq!(audit(&leader, Some(&Meter::default())), [path.as_str()]);
         assert_eq!(check(&leader, 20).unwrap_err().object(), Some(path.as_str()));
         store.objects().remove(&path);
@@ -137,6 +138,10 @@ fn a_cut_lists_little_of_a_long_log_and_an_audit_covers_the_rest() {
         assert!(cut.points[0].index == index && requests < 100, "{requests} requests for 700 pages: {cut:?}");
     }
     store.objects().remove(&segment_path(0, 10));
+    let mut timeline = wait(Timeline::load(&leader.archive)).unwrap();
+    wait(timeline.ranges()).unwrap();
+    assert_eq!((wait(timeline.checked_from()), wait(timeline.size())), (Ok(Some(time(200))), Ok(None)));
+    take_requests(&store);
     assert_eq!(audit(&leader, None), [segment_path(0, 10)]);
     assert_eq!(store.ranges().unwrap(), [(10, 90), (200, 21_100)]);
 }
@@ -150,4 +155,38 @@ fn an_unreadable_object_in_the_way_of_an_upload_is_replaced() {
     leader.work(20).upload().snapshot();
     assert_eq!(check(&leader, 5), Ok(Chain::Unbroken));
     assert_eq!(store.restore(None).unwrap(), [leader.state()]);
+}
+
+#[test]
+fn reading_a_small_archive_finds_altered_bytes_and_reports_them_to_other_readers() {
+    let ((store, leader), path) = (two_snapshots(), segment_path(0, 10));
+    flip_bit(&store, &path);
+    let mut timeline = wait(Timeline::load(&leader.archive)).unwrap();
+    assert_eq!(wait(timeline.ranges()).unwrap().len(), 1);
+    assert!(wait(timeline.size()).unwrap().is_some());
+    wait(timeline.read_all()).unwrap();
+    assert_eq!(wait(timeline.ranges()).unwrap().len(), 2);
+    assert_eq!(wait(timeline.checked_from()), Ok(Some(time(10))));
+
+    wait(damage::report(&leader.archive)).unwrap();
+    assert_eq!(store.ranges().unwrap(), [(10, 90), (200, 400)]);
+    let pending = || wait(damage::Markers::load(&leader.archive)).unwrap().pending().len();
+    assert_eq!((pending(), audit(&leader, None), pending()), (1, vec![path], 0));
+}
+
+#[test]
+fn a_wrong_state_ends_its_range_at_the_last_matching_digest_until_the_next_snapshot() {
+    let (store, [mut leader]) = hub();
+    leader.work(20).upload().work(30).pending[0].data.clear();
+    leader.upload().work(40).upload();
+    assert!(matches!(restore(&leader.archive, None), Err(Error::Diverged { from: 6, .. })));
+    wait(damage::report(&leader.archive)).unwrap();
+    assert_eq!(store.ranges().unwrap(), [(10, 20)]);
+    assert!(matches!(check(&leader, 3), Err(Error::Diverged { from: 6, .. })));
+    let cut = wait(wait(Timeline::load(&leader.archive)).unwrap().cut_within(&[5])).unwrap();
+    assert_eq!(cut.unwrap().points[0].index, 5);
+
+    leader.snapshot().heartbeat(50);
+    assert_eq!(store.ranges().unwrap(), [(10, 20), (40, 50)]);
+    assert_eq!(check(&leader, 9), Ok(Chain::Unbroken));
 }

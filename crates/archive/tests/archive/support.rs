@@ -58,18 +58,7 @@ impl MemoryStore {
     /// Stages the cut at a second, or the newest. Returns each partition's log index and state digest.
     pub(crate) fn restore(self: &Arc<Self>, second: Option<i64>) -> Result<Vec<(u64, u64)>, Error> {
         let (archive, _) = wait(self.bucket().open("a"))?;
-        let cut = wait(wait(Timeline::load(&archive))?.cut(second.map(time)))?;
-        let (paths, mut states) = (vec![PathBuf::from("/staged/table.redb"); cut.points.len()], Vec::new());
-        wait(stage_hub(
-            (&archive, &cut.points),
-            (&disk(), &paths),
-            &Meter::default(),
-            async |partition, table| {
-                states.push((cut.points[partition.0 as usize].index, table.view(view::meta)?.digest));
-                Ok(())
-            },
-        ))?;
-        Ok(states)
+        restore(&archive, second)
     }
 
     /// The restorable ranges in seconds, rounded down.
@@ -107,6 +96,22 @@ impl Store for MemoryStore {
         self.objects().remove(path);
         Ok(())
     }
+}
+
+/// [`MemoryStore::restore`] with an archive whose findings the caller can see.
+pub(crate) fn restore(archive: &Archive, second: Option<i64>) -> Result<Vec<(u64, u64)>, Error> {
+    let cut = wait(wait(Timeline::load(archive))?.cut(second.map(time)))?;
+    let (paths, mut states) = (vec![PathBuf::from("/staged/table.redb"); cut.points.len()], Vec::new());
+    wait(stage_hub(
+        (archive, &cut.points),
+        (&disk(), &paths),
+        &Meter::default(),
+        async |partition, table| {
+            states.push((cut.points[partition.0 as usize].index, table.view(view::meta)?.digest));
+            Ok(())
+        },
+    ))?;
+    Ok(states)
 }
 
 pub(crate) fn wait<T>(work: impl Future<Output = T>) -> T {

@@ -25,9 +25,10 @@ pub(super) fn rpo(status: Option<&HubBackupStatus>) -> Markup {
 }
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Page {
+    let query = api::ArchiveQuery { presence_only: Some(true), ..api::ArchiveQuery::default() };
     let (status, archives, restores) = tokio::join!(
         ctx.api.call(api::hub_backup_status(&ctx.hub)),
-        ctx.api.call(api::list_archives(&ctx.hub, &api::ArchiveQuery::default())),
+        ctx.api.call(api::list_archives(&ctx.hub, &query)),
         ctx.api.call(api::list_restores())
     );
     let hub = of_hub(status.as_ref().ok(), &ctx.hub);
@@ -97,8 +98,11 @@ fn ranges(ctx: &Context<'_>, list: &ArchiveList) -> Markup {
                     })) }
                 } } }
             } }
-            @for it in list.archives.iter().flat_map(|it| &it.ranges) {
-                p { "Any time from " code { (it.from) } " to " code { (it.to) } }
+            @for archive in list.archives.iter().filter(|it| !it.ranges.is_empty()) {
+                @for it in &archive.ranges {
+                    p { "Any time from " code { (it.from) } " to " code { (it.to) } }
+                }
+                @if let Some(checked) = &archive.checked { p { (checked.summary()) } }
             }
         } @else {
             (view::empty(

@@ -82,7 +82,7 @@ async fn archives(
     app.allow(Action::Read, Resource::Hub(&hub))?;
     let selector =
         selector(&app, &hub, &BackupSource { at: None, from: query.from, archive: query.archive })?;
-    Ok(JsonBody(app.backup()?.report_archives(&selector).await?))
+    Ok(JsonBody(app.backup()?.list_archives(&selector, query.presence_only == Some(true)).await?))
 }
 
 /// Starts a task that ends once everything acknowledged so far is restorable.

@@ -15,6 +15,7 @@ mod host;
 mod instance;
 mod key_check;
 mod link;
+mod list;
 mod manage;
 mod mounts;
 mod object_stores;

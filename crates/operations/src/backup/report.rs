@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use api::{
-    ArchiveList, BackupArchive, BackupProgress, BackupVerification, HubBackupStatus, RestoreState, SCHEMA,
-    TimeRange, Warning,
-};
-use archive::{Cut, Error, Timeline, show_time};
+use api::{BackupProgress, BackupVerification, HubBackupStatus, RestoreState, Warning};
+use archive::objects::Verification;
+use archive::{Cut, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{RestoreJob, RestoreStage, Transferred};
 use futures_util::future::BoxFuture;
@@ -14,7 +12,7 @@ use procedures::OperationError;
 use runtime::observe::codes::{self, Code};
 
 use super::manage::{STORE_WAIT, name_hub};
-use super::{BackupService, RestorePoint, Selector};
+use super::{BackupService, RestorePoint};
 
 pub(super) fn warning(code: &Code, detail: String) -> Warning {
     Warning { code: code.id.to_owned(), detail, next: code.next.to_owned() }
@@ -123,43 +121,16 @@ impl BackupService {
     async fn last_verification(&self, view: &HubView) -> Option<BackupVerification> {
         let archive = self.stores.archive_of(view).ok()?;
         let last = tokio::time::timeout(STORE_WAIT, archive.verification()).await.ok()?.ok()?;
-        Some(last.map_or_else(BackupVerification::default, |last| BackupVerification {
-            at: Some(show_time(last.at.into())),
-            error: recorded(&last.error),
-            verified: last.verified.map(|at| show_time(at.into())),
-        }))
+        Some(verification(last))
     }
+}
 
-    /// The ranges and gaps of each archive. A damaged archive does not hide the others.
-    pub fn report_archives<'a>(
-        &'a self,
-        selector: &'a Selector,
-    ) -> BoxFuture<'a, Result<ArchiveList, OperationError>> {
-        Box::pin(async move {
-            let (history, mut archives) = (self.history(selector).await?, Vec::new());
-            let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
-            for (archive, descriptor) in history.archives() {
-                let read = async {
-                    let mut timeline = Timeline::load(&archive).await?;
-                    Ok::<_, Error>((timeline.ranges().await?, timeline.damage().await?.pop()))
-                };
-                let (ranges, problem) = match read.await {
-                    Ok((ranges, damage)) => (ranges, damage.map(OperationError::from)),
-                    Err(error) if Error::is_damage(&error) => (Vec::new(), Some(OperationError::from(error))),
-                    Err(error) => return Err(error.into()),
-                };
-                archives.push(BackupArchive {
-                    archive: archive.id,
-                    cluster: descriptor.cluster,
-                    started_at: show_time(descriptor.started.into()),
-                    ranges: ranges.iter().map(|it| range(it.from, it.to)).collect(),
-                    gaps: ranges.windows(2).map(|pair| range(pair[0].to, pair[1].from)).collect(),
-                    problem: problem.map(|error| warning(error.code(), error.to_string())),
-                });
-            }
-            Ok(ArchiveList { schema: SCHEMA, history: history.report(), url: history.url, archives })
-        })
-    }
+pub(super) fn verification(last: Option<Verification>) -> BackupVerification {
+    last.map_or_else(BackupVerification::default, |last| BackupVerification {
+        at: Some(show_time(last.at.into())),
+        error: recorded(&last.error),
+        verified: last.verified.map(|at| show_time(at.into())),
+    })
 }
 
 #[cfg(test)]

@@ -61,6 +61,7 @@ pub(super) async fn status(hub: Option<String>, global: &Global) -> Result<Exit,
 struct Row {
     archive: String,
     state: &'static str,
+    checked: Option<&'static str>,
     #[serde(flatten)]
     range: Option<api::TimeRange>,
 }
@@ -70,17 +71,36 @@ const RANGES: &[Column<Row>] = &[
     column("STATE", |it, _| it.state.to_owned()),
     column("FROM", |it, _| cell::plain(&it.range.as_ref().map(|range| &range.from))),
     column("TO", |it, _| cell::plain(&it.range.as_ref().map(|range| &range.to))),
+    column("CHECKED", |it, _| cell::plain(&it.checked)),
 ];
+
+/// The part of a range that the server has not checked, and the rest. An older server does not report its check.
+fn split(
+    range: &api::TimeRange,
+    check: Option<&api::ArchiveCheck>,
+) -> (Option<api::TimeRange>, Option<api::TimeRange>) {
+    let time = |text: &str| text.parse::<jiff::Timestamp>().ok();
+    let part = |from: &str, to: &str| Some(api::TimeRange { from: from.to_owned(), to: to.to_owned() });
+    match check.map_or(Some(&range.from), |it| it.from.as_ref()) {
+        Some(from) if time(from) <= time(&range.from) => (None, Some(range.clone())),
+        Some(from) if time(from) <= time(&range.to) => (part(&range.from, from), part(from, &range.to)),
+        Some(_) | None => (Some(range.clone()), None),
+    }
+}
 
 fn rows(archive: &api::BackupArchive) -> Vec<Row> {
     let row = |state, range: Option<&api::TimeRange>| Row {
         archive: archive.archive.clone(),
         state,
+        checked: None,
         range: range.cloned(),
     };
     let mut rows = Vec::new();
     for (index, range) in archive.ranges.iter().enumerate() {
-        rows.push(row("restorable", Some(range)));
+        let (unchecked, rest) = split(range, archive.checked.as_ref());
+        let checked = archive.checked.as_ref().map(|it| if it.contents { "contents" } else { "presence" });
+        rows.extend(unchecked.map(|it| row("unchecked", Some(&it))));
+        rows.extend(rest.map(|it| Row { checked, ..row("restorable", Some(&it)) }));
         rows.extend(archive.gaps.get(index).map(|gap| row("gap", Some(gap))));
     }
     if rows.is_empty() {
@@ -96,7 +116,7 @@ pub(super) async fn list(
 ) -> Result<Exit, Failed> {
     let list = Client::of(global)
         .waiting(STORE_WAIT)
-        .send(api::list_archives(hub, &api::ArchiveQuery { from, archive }))
+        .send(api::list_archives(hub, &api::ArchiveQuery { from, archive, presence_only: None }))
         .await?;
     let rows = Vec::from_iter(list.archives.iter().rev().flat_map(rows).map(Document::new));
     output::print(&output::format_list(&list.json, &rows, RANGES, &FormatOptions::of(global)))?;
@@ -111,6 +131,9 @@ pub(super) async fn list(
         global.hint(&format!("{} holds no backup of {hub:?}", list.url));
     }
     for archive in &list.archives {
+        if let Some(checked) = archive.checked.as_ref().filter(|_| super::is_table(global)) {
+            global.hint(&cell::plain(&format!("{}: {}", archive.archive, checked.summary())));
+        }
         archive.problem.iter().for_each(|problem| hint_problem(&archive.archive, problem, global));
     }
     Ok(Exit::Done)
@@ -130,5 +153,23 @@ mod tests {
             )
         };
         assert_eq!([states(2, 1), states(0, 0)], ["restorable, gap, restorable", "incomplete"]);
+    }
+
+    #[test]
+    fn only_checked_times_are_called_restorable() {
+        let states = |from: Option<u32>| {
+            let time = |second| format!("2027-01-01T00:00:0{second}Z");
+            let ranges = vec![api::TimeRange { from: time(2), to: time(4) }];
+            let checked = Some(api::ArchiveCheck { from: from.map(time), ..Default::default() });
+            cell::list(
+                rows(&api::BackupArchive { ranges, checked, ..Default::default() })
+                    .iter()
+                    .map(|row| row.state),
+            )
+        };
+        assert_eq!(
+            [Some(2), Some(3), Some(5), None].map(states),
+            ["restorable", "unchecked, restorable", "unchecked", "unchecked"]
+        );
     }
 }

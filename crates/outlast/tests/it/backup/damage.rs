@@ -66,6 +66,21 @@ fn a_store_that_loses_objects_is_reported_and_healed() {
 }
 
 #[test]
+fn a_list_finds_a_flipped_bit_and_the_hub_heals() {
+    let BackedUp { server, store, scratch: _scratch, .. } =
+        BackedUp::start(1, &[("OUTLAST_BACKUP__INTERVAL", "200ms")]);
+    let page = &objects(&store, "pages")[0];
+    flip_bit(page);
+    let archive = &run(&server, "backup list orders")["archives"][0];
+    assert_eq!((&archive["ranges"], &archive["checked"]["contents"]), (&json!([]), &json!(true)));
+    assert!(archive["problem"].to_string().contains(name(page)), "{archive}");
+    server.poll_json(&words("backup list orders"), |it| {
+        let archive = &it["archives"][0];
+        archive["ranges"][0].is_object() && archive["checked"]["verification"]["error"].is_object()
+    });
+}
+
+#[test]
 fn backups_are_verified_automatically() {
     let backed_up = BackedUp::start(1, settings([("OUTLAST_BACKUP__VERIFY_INTERVAL", "1s".to_owned())]));
     backed_up.server.poll_json(&words("backup status orders"), |status| {
