@@ -15,6 +15,9 @@ use crate::{Archive, Bucket, Error, Store, frame};
 
 /// Objects that are in flight or wait for the consumer.
 const OBJECTS_MAX: usize = 256;
+/// The same for staging. It covers the log between two snapshots of a small partition, which then arrives while the
+/// previous partition is built.
+const STAGED_OBJECTS_MAX: usize = 1_280;
 /// Their size as stored, give or take one object. Each is decompressed only when it is consumed.
 const BYTES_MAX: u64 = 8 << 20;
 
@@ -27,6 +30,7 @@ pub(crate) struct Download {
     /// The reads of the first of those, and their expected size.
     reads: VecDeque<Read>,
     bytes: u64,
+    objects_max: usize,
 }
 
 impl std::fmt::Debug for Download {
@@ -37,7 +41,13 @@ impl std::fmt::Debug for Download {
 
 impl Download {
     pub(crate) fn new(bucket: &Bucket, objects: VecDeque<(String, u64)>) -> Self {
-        Self { store: Arc::clone(&bucket.store), objects, reads: VecDeque::new(), bytes: 0 }
+        Self {
+            store: Arc::clone(&bucket.store),
+            objects,
+            reads: VecDeque::new(),
+            bytes: 0,
+            objects_max: OBJECTS_MAX,
+        }
     }
 
     /// Segments by first index and size.
@@ -55,10 +65,15 @@ impl Download {
         )
     }
 
+    /// Reads further ahead, for a consumer that blocks on the disk.
+    pub(crate) fn widen(&mut self) {
+        self.objects_max = STAGED_OBJECTS_MAX;
+    }
+
     /// Starts as many reads as the budget allows, without waiting for them.
     pub(crate) async fn start(&mut self) {
         poll_fn(|context| {
-            while self.reads.len() < OBJECTS_MAX
+            while self.reads.len() < self.objects_max
                 && self.bytes < BYTES_MAX
                 && let Some((path, bytes)) = self.objects.get(self.reads.len()).cloned()
             {

@@ -81,17 +81,6 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Opens every partition of a cut.
-    pub async fn open_all(
-        archive: &'a Archive,
-        cut: &[CutPoint],
-        meter: &'a Meter,
-    ) -> Result<Vec<Self>, Error> {
-        let opening =
-            for_partitions((0..).zip(cut).map(|(partition, it)| Self::open(archive, partition, *it, meter)));
-        opening.await
-    }
-
     async fn open_exactly(
         archive: &'a Archive,
         partition: u32,
@@ -132,6 +121,7 @@ impl<'a> Source<'a> {
     /// Starts to download, so that the first objects arrive while another partition is staged.
     pub async fn read_ahead(&mut self) {
         self.pages.start().await;
+        self.entries.download.widen();
         self.entries.download.start().await;
     }
 
@@ -215,6 +205,28 @@ impl<'a> Source<'a> {
     }
 }
 
+/// The partitions of a cut, in order. Each downloads while the one before it is staged.
+#[derive(Debug)]
+pub struct Sources<'a>(VecDeque<Source<'a>>);
+
+impl<'a> Sources<'a> {
+    /// Opens all partitions before any is staged, so that the meter knows its total early.
+    pub async fn open(archive: &'a Archive, cut: &[CutPoint], meter: &'a Meter) -> Result<Self, Error> {
+        let opening = for_partitions(
+            (0..).zip(cut).map(|(partition, it)| Source::open(archive, partition, *it, meter)),
+        );
+        Ok(Self(opening.await?.into()))
+    }
+
+    /// The partition to stage now.
+    pub async fn next_source(&mut self) -> Option<(PartitionId, Source<'a>)> {
+        for source in self.0.iter_mut().take(2) {
+            source.read_ahead().await;
+        }
+        self.0.pop_front().map(|it| (PartitionId(it.partition), it))
+    }
+}
+
 /// Stages every partition of a cut, one after the other, and checks that their message channels agree.
 ///
 /// `inspect` sees each table before it is closed. Passing the same path for all partitions needs disk space for only two.
@@ -227,14 +239,9 @@ pub async fn stage_hub(
     if cut.len() != archive.partitions as usize || paths.len() != cut.len() {
         return Err(Error::Inconsistent(format!("the cut does not have {} partitions", archive.partitions)));
     }
-    let (mut sources, mut channels) =
-        (VecDeque::from(Source::open_all(archive, cut, meter).await?), Vec::new());
-    for path in paths {
-        for source in sources.iter_mut().take(2) {
-            source.read_ahead().await;
-        }
-        let Some(source) = sources.pop_front() else { break };
-        let partition = PartitionId(source.partition);
+    let (mut sources, mut channels) = (Sources::open(archive, cut, meter).await?, Vec::new());
+    while let Some((partition, source)) = sources.next_source().await {
+        let path = &paths[partition.0 as usize];
         let mut table = source.stage(disk, path).await?;
         let cursors = (0..archive.partitions)
             .map(|peer| table.view(|rows| maintenance::channel(rows, PartitionId(peer))));

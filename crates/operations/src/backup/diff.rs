@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use api::{BackupDiff, Difference, Differences};
 use archive::show_time;
-use archive::stage::{Meter, Source, StagedTable, stage_hub};
+use archive::stage::{Meter, Sources, StagedTable, stage_hub};
 use engine::id::{EntityId, InstanceId, PartitionId};
 use engine::partition::collections::{self, Collection, ItemScan, Kind, Read, Selection};
 use engine::partition::view::{
@@ -340,15 +340,6 @@ fn record(found: &mut Differences, before: Option<&Item>, after: Option<&Item>, 
     }
 }
 
-/// Opens all partitions before any is staged, so that the meter knows its total early.
-pub(super) async fn open_sources<'a>(
-    point: &'a RestorePoint,
-    meter: &'a Meter,
-) -> Result<Vec<(PartitionId, Source<'a>)>, OperationError> {
-    let sources = Source::open_all(&point.archive, &point.cut.points, meter).await?;
-    Ok((0..).map(PartitionId).zip(sources).collect())
-}
-
 impl BackupService {
     /// Counts the differences and names up to `samples` instances and entities.
     ///
@@ -375,7 +366,7 @@ impl BackupService {
             };
             let archive = point.archive.clone();
             let work = async move || {
-                let sources = open_sources(&point, &meter).await?;
+                let mut sources = Sources::open(&point.archive, &point.cut.points, &meter).await?;
                 if let (Some(second), Other::Staged(files)) = (&second, &other) {
                     let paths = Vec::from_iter(files.iter().map(|file| file.path.clone()));
                     stage_hub(
@@ -387,7 +378,7 @@ impl BackupService {
                     .await?;
                 }
                 let mut comparison = Comparison::new(other, samples);
-                for (partition, source) in sources {
+                while let Some((partition, source)) = sources.next_source().await {
                     let mut table = source.stage(&scratch.disk, &scratch.path).await?;
                     comparison.add(&mut table, partition, point.archive.partitions).await?;
                 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use api::{RepeatedWork, RestorePreview, WorkSample};
-use archive::stage::{Entries, Meter, StagedTable};
+use archive::stage::{Entries, Meter, Sources, StagedTable};
 use archive::{Error, Timeline, show_time};
 use engine::event::ActionKind;
 use engine::partition::command::Command;
@@ -16,7 +16,7 @@ use engine::partition::{Cursor, outstanding};
 use engine::time::Timestamp;
 use procedures::OperationError;
 
-use super::diff::{Comparison, Other, PAGE_ROWS, SAMPLES, open_sources};
+use super::diff::{Comparison, Other, PAGE_ROWS, SAMPLES};
 use super::{BackupService, RestorePoint};
 
 impl BackupService {
@@ -38,7 +38,8 @@ impl BackupService {
         let mut comparison =
             live.map(|(_, hub)| Comparison::new(Other::Live(hub), SAMPLES)).map_err(OperationError::from);
         let work = async move || {
-            for (partition, source) in open_sources(&point, &meter).await? {
+            let mut sources = Sources::open(&point.archive, &point.cut.points, &meter).await?;
+            while let Some((partition, source)) = sources.next_source().await {
                 let mut table = source.stage(&scratch.disk, &scratch.path).await?;
                 add_open_activities(&mut table, &mut preview.activities)?;
                 add_overdue_timers(&mut table, now, &mut preview.timers)?;
