@@ -21,7 +21,7 @@ use node::Hub;
 use partition::query;
 use procedures::OperationError;
 
-use super::{BackupService, RestorePoint, Scratch, Selector, report};
+use super::{BackupService, Scratch, Selector, report};
 
 /// Items of each kind that a report names, unless the caller asks for another number.
 pub const SAMPLES: usize = 20;

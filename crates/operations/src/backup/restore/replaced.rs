@@ -103,7 +103,9 @@ impl JobHost {
             return Ok(());
         }
         if !view.backup.is_enabled() {
-            return Err(OperationError::Disabled(view.name.clone()));
+            // A hub that was never thawed has no writes of its own.
+            let is_unused = manage::status(&self.node, &view.name).await?.freezes.contains(FROZEN_RESTORED);
+            return if is_unused { Ok(()) } else { Err(OperationError::Disabled(view.name.clone())) };
         }
         let upload = Box::pin(manage::archive_barrier(view, &hub, Barrier::default()));
         let late = |_| lagging(format!("the last upload did not finish within {LAST_UPLOAD_WAIT:?}"));
