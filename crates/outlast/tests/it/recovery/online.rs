@@ -1,8 +1,14 @@
 //! `partition recover` on five nodes, of which at most two are lost so that the catalog keeps its quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
+use archive::frame;
+use archive::objects::Segment;
+use engine::catalog::CLUSTER_VERSION;
 use jiff::Timestamp;
+use prost::Message as _;
+use prost::bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
@@ -180,7 +186,27 @@ fn check_receipt(server: &Server, before: &BTreeMap<String, Timestamp>) -> Vec<S
     missing
 }
 
-/// Two hubs lose their only replica. One is recovered from its archive, and the other replaced.
+/// Removes the start of an instance from an archived log, and leaves every object intact.
+fn remove_start(store: &Path, id: &str, instance: &str) {
+    let folder = format!("data/{id}/1/0/log");
+    for file in std::fs::read_dir(store.join(&folder)).unwrap().map(Result::unwrap) {
+        let path = format!("{folder}/{}", file.file_name().display());
+        // The kill may have left a temporary file.
+        let Ok(mut segment) =
+            frame::open::<Segment>(&path, &Bytes::from(std::fs::read(file.path()).unwrap()))
+        else {
+            continue;
+        };
+        for entry in
+            segment.entries.iter_mut().filter(|it| String::from_utf8_lossy(&it.data).contains(instance))
+        {
+            entry.data.clear();
+        }
+        std::fs::write(file.path(), frame::seal(&path, CLUSTER_VERSION, &segment.encode_to_vec())).unwrap();
+    }
+}
+
+/// Two hubs lose their only replica. One is recovered from the correct part of its archive, and the other replaced.
 fn from_the_backup(cluster: &mut Cluster, store: &Scratch) {
     let (hubs, server) = (["recovered", "replaced"], cluster.nodes[0].server());
     let url = format!("file://{}", store.join("store").display()).replace(' ', "%20");
@@ -190,17 +216,23 @@ fn from_the_backup(cluster: &mut Cluster, store: &Scratch) {
         run(server, &format!("--hub {hub} instance start unhandled --id before"));
         run(server, &format!("backup create {hub}"));
     }
+    run(server, "--hub recovered instance start unhandled --id altered");
+    let point = run(server, "backup create recovered");
     let mut lost = hubs.map(|hub| holders(cluster, hub)[0][0]).to_vec();
     lost.dedup();
     lost.iter().for_each(|node| cluster.kill(*node));
     let server = cluster.nodes[other_than(&lost)].server();
+    remove_start(&store.join("store"), point["archive"].as_str().unwrap(), "altered");
     says(server, "partition recover recovered 0 --dry-run", "the backup, staged on");
     let replacing = server.outlast(&words("hub restore replaced --replace --no-preview --yes"));
+    says(server, "partition recover recovered 0 --yes", "review the new plan");
     let receipt = run(server, "partition recover recovered 0 --yes");
+    assert!(receipt["data_loss"] == "certain" && receipt.to_string().contains("wrong state"), "{receipt}");
     says(server, "backup create recovered", "resumes when its recovery ends");
     run(server, "recovery decide recovered keep --yes");
-    server.poll_json(&words("recovery show 2"), |it| it["stage"] == "done");
+    server.poll_json(&words(&format!("recovery show {}", receipt["id"])), |it| it["stage"] == "done");
     assert!(replacing.succeeded().contains("are fenced"));
+    assert!(run(server, "backup restores")["restores"][0]["unarchived"].to_string().contains("no quorum"));
     run(server, "hub thaw replaced --yes");
     for hub in hubs {
         run(server, &format!("--hub {hub} instance start unhandled --id later"));
