@@ -439,6 +439,16 @@ impl State<'_> {
             .find(|it| it.hub == name && self.has_cluster_version(POLICY_SINCE)))
     }
 
+    /// Whether a drill owns the hub with this decimal id. Never before cluster version 6, whose hubs store no owner.
+    pub(super) fn is_scratch_id(&self, id: &str) -> Loaded<bool> {
+        for drill in self.open_drills()? {
+            if self.row(&drill.hub)?.is_some_and(|it| it.drill == drill.id && it.number.to_string() == id) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// See [`Drills::is_scratch`].
     pub(super) fn is_scratch(&self, name: &str) -> Loaded<bool> {
         let drills = self.open_drills()?;

@@ -181,6 +181,18 @@ fn a_hub_that_is_only_named_like_a_scratch_hub_is_guarded_and_backed_up() {
 }
 
 #[test]
+fn version_6_exempts_the_lease_policy_of_a_scratch_hub_from_the_lock() {
+    for (cluster_version, name, is_locked) in [(5, SCRATCH, true), (6, SCRATCH, false), (6, "orders", true)] {
+        let mut catalog = Catalog::guarded(cluster_version, LOCK);
+        let drill = Drill { hub: SCRATCH.to_owned(), by: "ann".to_owned(), ..Drill::default() };
+        assert_eq!(catalog.by_ann(DrillStep::Begin(drill)), None);
+        assert_eq!(catalog.by_ann(create(SCRATCH)), None);
+        let change = catalog::SetLeasePolicy { hub: catalog.hub(name).id.0, ..Default::default() };
+        assert_eq!(catalog.by_ann(Command::SetLeasePolicy(change)) == Some(Refusal::Locked), is_locked);
+    }
+}
+
+#[test]
 fn a_drill_cannot_reserve_the_target_of_a_running_restore() {
     let mut catalog = Catalog::at_cluster_version(6);
     let job = RestoreJob {

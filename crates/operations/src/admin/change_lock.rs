@@ -20,10 +20,14 @@ pub fn check_lock<'a>(
         if rules.lock == Guard::Never || settings.lock() != Lock::Locked {
             return Ok(());
         }
-        if rules.scratch == Scratch::Exempt
-            && node.catalog().drills(None).await?.is_scratch(on, &node.catalog().hubs().await?)
-        {
-            return Ok(());
+        if rules.scratch == Scratch::Exempt {
+            let hubs = node.catalog().hubs().await?;
+            // A lease names its hub by id.
+            let by_id =
+                hubs.iter().find(|it| operation == AdminOp::SetLeasePolicy && it.id.0.to_string() == on);
+            if node.catalog().drills(None).await?.is_scratch(by_id.map_or(on, |it| &it.name), &hubs) {
+                return Ok(());
+            }
         }
         if let Some(by) = by.filter(|_| settings.cluster_version() >= POLICY_SINCE) {
             let event =

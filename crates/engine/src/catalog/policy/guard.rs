@@ -114,6 +114,7 @@ impl State<'_> {
             return Ok(false);
         }
         match &policy.audit {
+            Some(event) if policy.operation == AdminOp::SetLeasePolicy => Ok(!self.is_scratch_id(&event.on)?),
             Some(event) if rules.scratch == Scratch::Exempt => Ok(!self.is_scratch(&event.on)?),
             Some(_) | None => Ok(true),
         }

@@ -127,7 +127,7 @@ admin_operations! {
         /// Complete a lease move
         GrantLease: "grant-lease", 1, Never, Never, Same;
         /// Set a lease policy, or drain a site
-        SetLeasePolicy: "set-lease-policy", 1, Always, Never, Same;
+        SetLeasePolicy: "set-lease-policy", 1, Always, Never, Exempt;
         /// Record that the owner site is down or back
         NoteOwner: "note-owner", 1, Never, Never, Same;
         /// Propose a failback
