@@ -303,6 +303,9 @@ fn settings(proxy: &str) -> Vec<(&'static str, String)> {
         ("OUTLAST_STORAGE__SEGMENT_BYTES", "4MiB"),
         // Shorter than the default, so that the viewer sees a failover soon.
         ("OUTLAST_LEASE__FAILOVER_TIMEOUT", "3s"),
+        // A recovery waits for one node lease.
+        ("OUTLAST_SERVING__LEASE", "8s"),
+        ("OUTLAST_SERVING__RENEW", "1s"),
     ];
     settings.map(|(name, value)| (name, value.to_owned())).into()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use archive::stage::recovery::SealedLog;
 use engine::catalog::HubView;
 use engine::catalog::backup::RestoreStage;
+use engine::catalog::drills::is_scratch_name;
 use engine::id::{HubId, Lineage, NodeId};
 use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
@@ -27,6 +28,17 @@ impl JobHost {
     /// Soft-deleted hubs are recovered too.
     fn hub(&self, id: HubId) -> Result<Arc<Hub>, Unavailable> {
         self.node.hub_here(id).ok_or(Unavailable::NotLeading)
+    }
+
+    /// The nodes whose replicas of these groups a drill has destroyed. They are fenced like lost machines, so that the
+    /// drill measures that wait.
+    async fn lost_in_drill(&self, groups: &Lineages) -> Result<BTreeSet<NodeId>, Unavailable> {
+        let layout = self.node.catalog().cached();
+        let hub = layout.hubs.iter().find(|hub| groups.iter().any(|(group, _)| group.0 == hub.id));
+        let Some(hub) = hub.filter(|it| is_scratch_name(&it.name)) else { return Ok(BTreeSet::new()) };
+        let faults = self.node.catalog().drills(None).await?.faults;
+        let losses = faults.into_iter().filter(|it| it.loses_data && it.hub == hub.name);
+        Ok(losses.flat_map(|it| it.impaired).map(NodeId).collect())
     }
 }
 
@@ -59,7 +71,8 @@ impl RecoveryHost for JobHost {
         lost: &BTreeSet<NodeId>,
         dead: &BTreeSet<NodeId>,
     ) -> Result<(), String> {
-        self.node.fence(next, lost, dead).await.map_err(|why| why.to_string())
+        let lost = lost | &self.lost_in_drill(next).await.map_err(|why| why.to_string())?;
+        self.node.fence(next, &lost, dead).await.map_err(|why| why.to_string())
     }
 
     async fn propose(&self, (hub, partition): Group, operation: Operation) -> Result<(), Unavailable> {
