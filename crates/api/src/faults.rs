@@ -155,6 +155,9 @@ pub struct Fault {
     pub started_at: String,
     /// When it ends or has ended.
     pub ends_at: String,
+    /// The drill that it ends with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drill: Option<u64>,
     /// Why it could not be injected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

@@ -111,7 +111,8 @@ async fn show_drill(State(app): State<App>, NumberPath(id): NumberPath) -> Resul
 
 /// Renews or ends a drill.
 ///
-/// A drill that is not renewed within `drills.timeout` is aborted.
+/// A drill that is not renewed within `drills.timeout` is aborted. An abort ends its faults even while the catalog
+/// is unavailable.
 #[route(
     put, path = "/api/v1/drills/{number}",
     tag = "cluster", operation_id = "updateDrill",

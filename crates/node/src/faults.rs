@@ -33,16 +33,31 @@ pub struct ActiveFault {
     pub _keep: oneshot::Sender<()>,
 }
 
+/// The early end of a drill.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct DrillAbort {
+    pub drill: u64,
+    pub why: String,
+    /// The caller's name in the audit event.
+    pub by: String,
+}
+
 /// Kept only in memory, so a restart ends all faults of a node.
 #[derive(Debug, Default)]
 pub struct InjectedFaults {
     active: Mutex<BTreeMap<u64, ActiveFault>>,
+    unrecorded_abort: Mutex<Option<DrillAbort>>,
     pub crash: Notify,
 }
 
 impl InjectedFaults {
     pub fn active(&self) -> MutexGuard<'_, BTreeMap<u64, ActiveFault>> {
         self.active.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// An abort that has ended a fault on this node, until the catalog has it.
+    pub fn unrecorded_abort(&self) -> MutexGuard<'_, Option<DrillAbort>> {
+        self.unrecorded_abort.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Fails while a fault blocks this hub's uploads, or for `None` all store access.

@@ -120,6 +120,7 @@ const COLUMNS: &[Column<api::Fault>] = &[
     column("STATE", |it, _| it.state.to_string()),
     column("ENDS", |it, look| cell::time(&it.ends_at, look)),
     column("BY", |it, _| cell::plain(&it.by)),
+    column("DRILL", |it, _| cell::plain(&it.drill)),
     wide("STARTED", |it, look| cell::time(&it.started_at, look)),
     wide("ERROR", |it, _| cell::plain(&it.error)),
 ];

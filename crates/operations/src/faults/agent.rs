@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::id::{HubId, NodeId, PartitionId};
 use futures_util::future::join_all;
 use node::Node;
-use node::faults::{ActiveFault, FaultEffect};
+use node::faults::{ActiveFault, DrillAbort, FaultEffect};
 use node::replicas::restart::ClosedReplica;
 use peers::node_calls::{NodeCall, Service};
 use runtime::observe::codes;
@@ -27,11 +27,13 @@ const REPLY_WAIT: Duration = Duration::from_secs(3);
 /// Closing a replica waits for its last checkpoint.
 const INJECT_WAIT: Duration = Duration::from_secs(15);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Call {
     Status,
     Inject(Box<api::Fault>, FaultEffect),
     Stop(u64),
+    /// Stops all faults of a drill. A node of cluster version 5 does not answer it.
+    Abort(DrillAbort),
 }
 
 /// The reply to every call.
@@ -40,6 +42,7 @@ pub(super) struct Status {
     pub(super) enabled: bool,
     pub(super) grpc: Vec<String>,
     pub(super) active: Vec<api::Fault>,
+    pub(super) unrecorded_abort: Option<DrillAbort>,
     /// Why the call failed.
     pub(super) error: Option<String>,
 }
@@ -80,9 +83,29 @@ impl Agent {
                 set_active(&self.node, id, None);
                 None
             }
+            Call::Abort(abort) => {
+                self.abort(&abort);
+                None
+            }
         };
+        let unrecorded_abort = self.node.faults.unrecorded_abort().clone();
         let active = self.node.faults.active().values().map(|it| it.fault.clone()).collect();
-        Status { enabled, grpc: self.grpc.clone(), active, error }
+        Status { enabled, grpc: self.grpc.clone(), active, unrecorded_abort, error }
+    }
+
+    fn abort(&self, abort: &DrillAbort) {
+        let faults = &self.node.faults;
+        let ids: Vec<u64> = faults
+            .active()
+            .values()
+            .filter(|it| it.fault.drill == Some(abort.drill))
+            .map(|it| it.fault.id)
+            .collect();
+        for id in ids {
+            // First, so that the end of the fault cannot pass for a recovery.
+            *faults.unrecorded_abort() = Some(abort.clone());
+            set_active(&self.node, id, None);
+        }
     }
 
     /// Starts the task that lives as long as the fault. The receiver yields once the fault is in effect.

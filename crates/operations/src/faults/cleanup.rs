@@ -19,7 +19,8 @@ use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
-use super::{record, stop};
+use super::guard::Guard;
+use super::{failback, record, stop};
 use crate::admin::drills::last_failure;
 use crate::backup::ObjectStores;
 
@@ -32,6 +33,7 @@ const CALLER: &str = "drill_cleanup";
 pub(super) fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
     let (node, has_drills) = (stores.node(), |layout: &Layout| layout.cluster_settings.drills_version > 0);
     JobSpec::on_every_node("drill metrics").when(has_drills).spawn(node, tasks, node, ExportMetrics);
+    JobSpec::on_every_node("drill guard").when(has_drills).spawn(node, tasks, node, Guard);
     JobSpec::on_leader("drill cleanup").when(has_drills).spawn(node, tasks, stores, Cleanup);
 }
 
@@ -73,9 +75,14 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
     if drill.is_running() {
         return Ok(());
     }
+    let mut are_hubs_back = true;
     for fault in &all.faults {
-        if fault.drill == drill.id && fault.is_active(node.now()) {
-            Box::pin(stop(node, fault.id, CALLER)).await?;
+        if fault.drill == drill.id {
+            let is_active = fault.is_active(node.now());
+            let stopped = if is_active { Box::pin(stop(node, fault.id, CALLER)).await } else { Ok(()) };
+            // Real hubs do not wait for a failed node to confirm the stop.
+            are_hubs_back &= Box::pin(failback::advance(node, fault, CALLER)).await?;
+            stopped?;
         }
     }
     let backups = node.catalog().backups().await?;
@@ -105,7 +112,10 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
         }
         tracing::warn!(code = codes::BACKUP_STORE_UNAVAILABLE.id, url = drill.store, %error, "cannot delete the backup of a drill");
     }
-    record(node, DrillStep::Cleaned(drill.id), CALLER).await.map(drop)
+    if are_hubs_back {
+        record(node, DrillStep::Cleaned(drill.id), CALLER).await?;
+    }
+    Ok(())
 }
 
 /// Whether a remaining hub, a link or the cluster default is backed up in the folder that has the drill's name.

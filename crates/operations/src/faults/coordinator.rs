@@ -26,7 +26,7 @@ use crate::backup::{self, ObjectStores};
 const ONSET: Duration = Duration::from_secs(3);
 const CATALOG_WAIT: Duration = Duration::from_secs(3);
 /// After a cut has ended, sessions and an election come before the catalog responds.
-const RECONNECT_WAIT: Duration = Duration::from_secs(15);
+pub(super) const RECONNECT_WAIT: Duration = Duration::from_secs(15);
 
 fn refused(why: String) -> OperationError {
     OperationError::Coded(&codes::FAULT_REFUSED, why)
@@ -53,22 +53,22 @@ fn describe(fault: &Fault, now: Timestamp) -> api::Fault {
         by: fault.by.clone(),
         started_at: time(fault.started.into()),
         ends_at: time(fault.ends()),
+        drill: Some(fault.drill).filter(|it| *it > 0),
         error: Some(fault.error.clone()).filter(|it| !it.is_empty()),
     }
 }
 
-/// The replies of all nodes that respond. With an id, they first stop that fault.
-async fn broadcast(node: &Node, stop: Option<u64>) -> BTreeMap<NodeId, Status> {
+/// The replies of all nodes that respond.
+pub(super) async fn broadcast(node: &Node, call: Call) -> BTreeMap<NodeId, Status> {
     let ids: Vec<NodeId> = node.service_hosts().iter().map(|it| it.id).collect();
-    let calls: Vec<_> =
-        ids.iter().map(|id| agent::call(node, *id, stop.map_or(Call::Status, Call::Stop))).collect();
+    let calls: Vec<_> = ids.iter().map(|id| agent::call(node, *id, call.clone())).collect();
     let replies = join_all(calls).await;
     ids.into_iter().zip(replies).filter_map(|(id, reply)| Some((id, reply?))).collect()
 }
 
 /// Lists faults. Without the catalog, it lists those that reachable nodes enforce.
 pub async fn list(node: &Node) -> FaultList {
-    let (replies, recorded) = tokio::join!(biased; broadcast(node, None), timeout(CATALOG_WAIT, Box::pin(node.catalog().drills(None))));
+    let (replies, recorded) = tokio::join!(biased; broadcast(node, Call::Status), timeout(CATALOG_WAIT, Box::pin(node.catalog().drills(None))));
     let recorded = recorded.ok().and_then(Result::ok);
     let enforced = replies.values().flat_map(|it| it.active.iter().cloned());
     let all = recorded.iter().flat_map(|it| &it.faults).map(|it| describe(it, node.now())).chain(enforced);
@@ -156,7 +156,7 @@ pub async fn start(
         return Err(not_now("another fault has just started, or too many are active".to_owned()));
     }
     if let Err(error) = deliver(node, &cluster, &plan, &described).await {
-        broadcast(node, Some(described.id)).await;
+        broadcast(node, Call::Stop(described.id)).await;
         let withdrawal = DrillStep::StopFault(StopFault { id: described.id, error: error.clone() });
         drop(timeout(CATALOG_WAIT, record(node, withdrawal, by)).await);
         return Err(OperationError::Coded(
@@ -180,7 +180,7 @@ fn check_volatile(layout: &Layout, request: &NewFault) -> Result<(), OperationEr
 }
 
 async fn check_opt_in(node: &Node, cluster: &Cluster<'_>, plan: &Plan) -> Result<(), OperationError> {
-    let replies = broadcast(node, None).await;
+    let replies = broadcast(node, Call::Status).await;
     let involved = |enabled: Option<bool>| -> BTreeSet<NodeId> {
         plan.effects
             .keys()
@@ -276,7 +276,7 @@ async fn deliver(node: &Node, cluster: &Cluster<'_>, plan: &Plan, fault: &api::F
 
 /// Ends a fault on the nodes first and records that afterwards, because the fault may have stopped the catalog.
 pub async fn stop(node: &Node, id: u64, by: &str) -> Result<(), OperationError> {
-    let replies = broadcast(node, Some(id)).await;
+    let replies = broadcast(node, Call::Stop(id)).await;
     let unconfirmed = |why: &str| {
         OperationError::Coded(
             &codes::FAULT_FAILED,

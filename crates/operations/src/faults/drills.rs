@@ -1,17 +1,25 @@
 //! Registers, renews, ends and lists drills. Their client runs the workload and the steps.
 
+use std::time::Duration;
+
 use api::{DrillList, DrillUpdate, DrillVerdict, NewDrill, SCHEMA};
 use engine::catalog::drills::{
     Drill, DrillState, DrillStep, Progress, REPORT_BYTES_MAX, StoredReport, UpdateDrill, is_scratch_name,
 };
 use node::Node;
+use node::faults::DrillAbort;
 use procedures::OperationError;
 use runtime::observe::codes;
+use tokio::time::{sleep, timeout};
 
+use super::agent::Call;
+use super::coordinator::{RECONNECT_WAIT, broadcast};
 use super::record;
 use crate::admin::convert::time;
 use crate::admin::drills::warnings;
 use crate::backup::Location;
+
+const RETRY_EVERY: Duration = Duration::from_millis(200);
 
 fn refused(why: impl Into<String>) -> OperationError {
     OperationError::Coded(&codes::DRILL_REFUSED, why.into())
@@ -113,9 +121,48 @@ pub async fn update(node: &Node, id: u64, request: DrillUpdate, by: &str) -> Res
     if report.as_ref().is_some_and(|it| it.json.len() > REPORT_BYTES_MAX) {
         return Err(refused("the report is larger than 64 KiB"));
     }
-    if record(node, DrillStep::Update(UpdateDrill { id, progress, report }), by).await? {
+    if report.is_some() {
+        let replies = broadcast(node, Call::Status).await;
+        let earlier = replies.into_values().find_map(|it| it.unrecorded_abort.filter(|it| it.drill == id));
+        if let Some(earlier) = earlier {
+            record_abort(node, &earlier).await?;
+        }
+    }
+    if state == DrillState::Aborted {
+        Box::pin(abort(node, DrillAbort { drill: id, why: progress.stage, by: by.to_owned() })).await?;
+    } else if record(node, DrillStep::Update(UpdateDrill { id, progress, report }), by).await? {
         return Ok(());
     }
     let api::Drill { state, stage, .. } = show(node, id).await?;
     if state == shown { Ok(()) } else { Err(refused(format!("drill {id} has ended ({state}): {stage}"))) }
+}
+
+/// Ends the drill's faults before it records the abort, because they may be what stops the catalog.
+async fn abort(node: &Node, abort: DrillAbort) -> Result<(), OperationError> {
+    let replies = broadcast(node, Call::Abort(abort.clone())).await;
+    let recorded = async {
+        while record_abort(node, &abort).await.is_err() {
+            sleep(RETRY_EVERY).await;
+        }
+    };
+    timeout(RECONNECT_WAIT, recorded).await.map_err(|_| {
+        let reached = node.service_hosts().into_iter().filter(|it| replies.contains_key(&it.id));
+        let why = format!(
+            "drill {} has no fault left on {}, but the catalog is still unreachable from here; if other nodes are running, repeat the abort through one of them",
+            abort.drill,
+            Vec::from_iter(reached.map(|it| it.name)).join(", ")
+        );
+        OperationError::Coded(&codes::FAULT_FAILED, why)
+    })
+}
+
+/// Does nothing unless the drill is running.
+pub(super) async fn record_abort(node: &Node, abort: &DrillAbort) -> Result<(), OperationError> {
+    let (id, all) = (abort.drill, node.catalog().drills(None).await?);
+    if all.drills.iter().any(|it| it.id == id && it.is_running()) {
+        let progress =
+            Progress { state: DrillState::Aborted.into(), stage: abort.why.clone(), ..Progress::default() };
+        record(node, DrillStep::Update(UpdateDrill { id, progress, report: None }), &abort.by).await?;
+    }
+    Ok(())
 }

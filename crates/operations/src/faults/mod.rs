@@ -2,12 +2,15 @@
 //!
 //! - `plan` turns a request into one effect per node; `coordinator` checks, records, delivers and stops it.
 //! - `agent` applies effects on each node, and ends them by that node's monotonic clock.
-//! - [`drills`] records drills; `cleanup` removes what they leave behind.
+//! - [`drills`] records drills; `guard` aborts those that stop a real hub.
+//! - `cleanup` removes what they leave behind; `failback` returns real hubs to their sites.
 
 mod agent;
 mod cleanup;
 mod coordinator;
 pub mod drills;
+mod failback;
+mod guard;
 mod plan;
 
 use std::sync::Arc;
