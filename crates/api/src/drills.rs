@@ -64,6 +64,11 @@ impl DrillKind {
         Self::Restore,
         Self::Switchover,
     ];
+
+    /// Whether its recovery reads a backup store.
+    pub fn needs_store(self) -> bool {
+        matches!(self, Self::DataLoss | Self::Restore | Self::Switchover)
+    }
 }
 
 /// Request to register a drill. Repeating it returns the same drill.
@@ -140,10 +145,10 @@ pub struct Drill {
     /// Measured recovery time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rto_ms: Option<u32>,
-    /// Measured age of the oldest lost write.
+    /// Measured recovery point, as in the report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rpo_ms: Option<u32>,
-    /// Whether its faults have ended and its scratch hub is gone.
+    /// Whether its faults have ended, its scratch hub is gone, and no real hub waits to be handed back.
     pub cleaned_up: bool,
     /// Absent in lists, and if it has no verdict.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -193,7 +198,8 @@ pub struct DrillReport {
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
     pub rto_ms: Option<u32>,
-    /// Age, at the fault, of the oldest lost write; 0 if none was lost. Absent if the orders could not be read.
+    /// Age, at the fault, of the oldest lost write, or the longest backup lag if that is more. Absent if the orders
+    /// could not be read.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
     pub rpo_ms: Option<u32>,
@@ -219,6 +225,9 @@ pub struct DrillReport {
     pub spans: Vec<DrillSpan>,
     /// What this drill says nothing about.
     pub not_tested: Vec<String>,
+    /// The plan's warnings about real hubs.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// A pass mark and its result.

@@ -34,7 +34,7 @@ pub(crate) enum Drill {
         #[arg(long, value_name = "FILE", value_parser = report_path)]
         report: Option<PathBuf>,
     },
-    /// End a running drill without a verdict
+    /// End a running drill without a verdict. Its faults end even if the catalog has no quorum
     Abort {
         /// Drill id
         id: u64,
@@ -88,13 +88,16 @@ pub(crate) struct Run {
     /// Longest recovery time that passes [default: 2m for quorum-loss, data-loss and restore, otherwise 30s]
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| duration::parse_within(text, 1..=30 * MINUTE))]
     rto: Option<Duration>,
-    /// Oldest lost write that passes [default: 5s for quorum-loss, 30s for data-loss and restore, otherwise 0]
+    /// Oldest lost write and longest backup lag that pass [default: 5s for quorum-loss, 30s for data-loss and restore, otherwise 0]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     rpo: Option<Duration>,
+    /// The task hub whose partitions, replicas, failover policy and store the scratch hub copies [default: the largest]
+    #[arg(long, value_name = "HUB")]
+    like: Option<String>,
     /// The node, zone or site to lose [default: one that does not include the --server node]
     #[arg(long, value_name = "NAME")]
     target: Option<String>,
-    /// Object store or shared directory for the scratch hub [default: the cluster's backup location]
+    /// Object store or shared directory for the scratch hub [default: that of the --like hub, or the cluster's]
     #[arg(long, value_name = "URL")]
     backup_to: Option<String>,
     /// gRPC address of a node, if the one it listens on is not reachable from here; may be repeated
@@ -196,7 +199,7 @@ impl Run {
         let defaults = Marks::of(kind);
         let is_switchover = kind == DrillKind::Switchover;
         for (option, is_misplaced) in [
-            ("--hub; it uses a scratch hub", global.is_hub_typed),
+            ("--hub; it uses a scratch hub, which copies the hub that --like names", global.is_hub_typed),
             (
                 "--target",
                 self.target.is_some()
@@ -222,6 +225,7 @@ impl Run {
         Ok(Options {
             standby: second.cluster(global),
             marks: Marks { rto: self.rto.unwrap_or(defaults.rto), rpo: self.rpo.unwrap_or(defaults.rpo) },
+            like: self.like.clone(),
             target: self.target.clone(),
             backup_to: self.backup_to.clone(),
             plants_loss: self.plant_loss,
@@ -232,11 +236,13 @@ impl Run {
     async fn run(&self, global: &Global) -> Result<Exit, Failed> {
         let plan = Box::pin(Plan::new(self.options(global)?)).await?;
         let (kind, Marks { rto, rpo }, summary) = (plan.options.kind, plan.options.marks, plan.summary());
-        let text = format!(
-            "Drill {kind}: {summary}.\nPass marks: RTO {}, RPO {}, no wrong result, and a healthy cluster afterwards.\n",
+        let mut text = format!(
+            "Drill {kind}: {summary}.\nScratch hub: {}.\nPass marks: RTO {}, RPO {}, no wrong result, and a healthy cluster afterwards.\n",
+            plan.scratch_settings(),
             seconds(rto),
             seconds(rpo)
         );
+        text.extend(plan.warnings.iter().map(|it| format!("warning: {}\n", cell::plain(it))));
         if is_table(global) {
             output::print(&text)?;
         } else {
@@ -245,7 +251,10 @@ impl Run {
         if self.dry_run {
             let marks = json!({ "rto_ms": rto.as_millis(), "rpo_ms": rpo.as_millis() });
             output::print_done(
-                &json!({ "schema": api::SCHEMA, "kind": kind, "plan": summary, "marks": marks }),
+                &json!({
+                    "schema": api::SCHEMA, "kind": kind, "plan": summary, "marks": marks,
+                    "like": plan.template.as_ref().map(|it| &it.name), "warnings": plan.warnings,
+                }),
                 global,
             )?;
             hint_dry_run(true, global);

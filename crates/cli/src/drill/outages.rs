@@ -1,15 +1,14 @@
 //! The drills that the cluster must survive without an operator: the loss of a node, a zone, a site or the workers.
 
-use std::collections::BTreeMap;
 use std::time::Instant;
 
-use api::{DrillKind, MoveLeaderQuery, NewLeaseMove, Partition};
+use api::{DrillKind, MoveLeaderQuery, NewLeaseMove, NewLeasePolicy, Partition};
 use runtime::observe::codes;
 
 use super::cluster::{Endpoint, Member};
 use super::plan::crash;
-use super::refused;
 use super::run::Run;
+use super::{real_hubs, refused};
 use crate::failed::Failed;
 
 fn holds(node: &Member, partition: &Partition) -> bool {
@@ -25,7 +24,7 @@ impl Run<'_> {
         let (name, victims) = plan
             .targets
             .iter()
-            .max_by_key(|(_, nodes)| rank(nodes))
+            .max_by_key(|(name, nodes)| (!plan.harmful.contains(*name), rank(nodes)))
             .ok_or_else(|| refused("there is no target"))?;
         self.skip("Destroyed disks, and the rebuilding of replicas: the nodes come back with their data.");
         let mut doomed = None;
@@ -45,30 +44,43 @@ impl Run<'_> {
             },
             None => self.skip(&format!("The loss of a leader: {name} holds no data of the scratch hub.")),
         }
-        let before = self.owners().await?;
+        let before = real_hubs::sites(self.cluster).await?;
+        self.copy_failover_policy().await?;
         self.warm_up().await;
-        let since = self.inject(crash(victims, 0), "crashed and disconnected").await?;
+        self.inject(crash(victims, 0), "crashed and disconnected").await?;
         if let Some(endpoint) = &doomed {
             self.workload.kill_worker(endpoint);
         }
-        self.end_outage(self.cluster, since).await?;
-        let after = self.owners().await?;
+        self.end_outage().await;
+        let after = real_hubs::sites(self.cluster).await?;
         for (hub, site) in
             before.iter().filter(|(hub, site)| after.get(*hub).is_some_and(|now| now != *site)).take(20)
         {
-            self.timeline.add(&format!("task hub {hub} has failed over too; to move it back: outlast lease handover {hub} --to {site}"));
+            self.timeline
+                .add(&format!("task hub {hub} has failed over too, and returns to site {site} afterwards"));
         }
         Ok(())
     }
 
-    /// The owner site of every other hub.
-    async fn owners(&self) -> Result<BTreeMap<String, String>, Failed> {
-        let hubs = self.cluster.send(api::list_hubs()).await?.hubs;
-        Ok(hubs
-            .into_iter()
-            .filter(|it| it.name != self.hub)
-            .filter_map(|it| Some((it.name, it.owner?.site)))
-            .collect())
+    /// Gives the scratch hub the real hub's rules for failover. It must be at the site that it will fail over from.
+    async fn copy_failover_policy(&self) -> Result<(), Failed> {
+        let Some(real) = &self.plan.template else { return Ok(()) };
+        let lease = self.cluster.send(api::show_lease(&real.name)).await?;
+        let owner = self.cluster.send(api::show_lease(self.hub)).await?.owner;
+        let mut changes = vec![NewLeasePolicy {
+            ownership: Some(lease.ownership),
+            failure_timeout: lease.failure_timeout_ms.map(|it| format!("{it}ms")),
+            failover_paused_for: real_hubs::is_paused(&lease).then(|| "1h".to_owned()),
+            ..NewLeasePolicy::default()
+        }];
+        let exists =
+            |site: &str| self.plan.others.iter().chain([&self.plan.contact]).any(|it| it.site == site);
+        let drained = lease.drained.into_iter().filter(|it| *it != owner && exists(it));
+        changes.extend(drained.map(|site| NewLeasePolicy { drain: Some(site), ..NewLeasePolicy::default() }));
+        for change in changes {
+            self.cluster.send(api::set_lease_policy(self.hub, &change)).await?;
+        }
+        Ok(())
     }
 
     async fn hand_over(&self, site: &str) -> Result<(), Failed> {
@@ -102,12 +114,14 @@ impl Run<'_> {
     }
 
     pub(super) async fn lose_app(&mut self, home: &Endpoint) -> Result<(), Failed> {
-        let (plan, partitions) =
-            (self.plan, self.cluster.send(api::list_partitions(self.hub)).await?.partitions);
+        let (plan, partitions) = (self.plan, self.until_replicated().await?);
+        self.copy_failover_policy().await?;
+        let drained = self.cluster.send(api::show_lease(self.hub)).await?.drained;
         let standby = plan
             .others
             .iter()
-            .find(|node| node.site != plan.contact.site && partitions.iter().any(|it| holds(node, it)));
+            .filter(|node| node.site != plan.contact.site && partitions.iter().any(|it| holds(node, it)))
+            .min_by_key(|it| drained.contains(&it.site));
         self.skip("A worker that hangs, or whose machine vanishes without closing its connection.");
         if let Some(node) = standby {
             let endpoint = self.reach(node).await?;
@@ -116,13 +130,13 @@ impl Run<'_> {
         }
         self.warm_up().await;
         self.workload.kill_worker(home);
-        let since = Instant::now();
-        self.begin_outage(since, "killed the owner's worker");
+        self.begin_outage(Instant::now(), "killed the owner's worker");
         if standby.is_none() {
             self.skip("Failover to another site, because there is none, and the time that your workers take to restart.");
             self.workload.add_worker(home)?;
             self.timeline.add("started a new worker");
         }
-        self.end_outage(self.cluster, since).await
+        self.end_outage().await;
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Checks that a drill can run, and fixes its targets and pass marks. Changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -9,8 +9,8 @@ use api::{DrillKind, FaultKind, NewFault};
 use runtime::observe::codes;
 
 use super::cluster::{Cluster, Member, POLL_EVERY};
-use super::refused;
 use super::report::Marks;
+use super::{real_hubs, refused};
 use crate::endpoints;
 use crate::failed::{Exit, Failed};
 
@@ -22,6 +22,8 @@ pub(crate) struct Options {
     /// The second cluster of a switchover.
     pub(crate) standby: Option<Cluster>,
     pub(crate) marks: Marks,
+    /// The real hub to copy.
+    pub(crate) like: Option<String>,
     /// The node, zone or site to lose.
     pub(crate) target: Option<String>,
     pub(crate) backup_to: Option<String>,
@@ -37,6 +39,7 @@ impl Options {
             cluster,
             standby: None,
             marks: Marks::of(kind),
+            like: None,
             target: None,
             backup_to: None,
             settle,
@@ -52,12 +55,18 @@ pub(super) type Domains = BTreeMap<String, Vec<Member>>;
 pub(crate) struct Plan {
     pub(crate) options: Options,
     pub(super) hub: String,
+    /// The real hub that the scratch hub copies. Without one, it has the defaults for new hubs.
+    pub(crate) template: Option<api::Hub>,
+    /// What the drill, or the disaster that it practises, would do to real hubs.
+    pub(crate) warnings: Vec<String>,
     /// The node that the drill runs through. It is never a target.
     pub(super) contact: Member,
     pub(super) others: Vec<Member>,
     pub(super) standby_contact: Option<Member>,
     /// The domains whose loss keeps every quorum. One of them is lost.
     pub(super) targets: Domains,
+    /// Those whose loss stops the work of a real hub.
+    pub(super) harmful: BTreeSet<String>,
     pub(super) store: Option<String>,
     pub(super) temporary_store: Option<PathBuf>,
 }
@@ -73,7 +82,11 @@ impl Plan {
             others.iter().filter(|it| it.refuses_faults).map(|it| it.name.clone()).collect();
         let (kind, contact) = (options.kind, others.remove(0));
         let hub = format!("drill-{:012x}", RandomState::new().hash_one(std::process::id()) >> 16);
+        let hubs = real_hubs::list(&options.cluster).await?;
         let mut plan = Self {
+            template: real_hubs::template(&hubs, kind, options.like.as_deref())?,
+            warnings: Vec::new(),
+            harmful: BTreeSet::new(),
             options,
             hub,
             contact,
@@ -102,7 +115,32 @@ impl Plan {
             DrillKind::DataLoss | DrillKind::Restore | DrillKind::Switchover => plan.choose_store().await?,
             DrillKind::QuorumLoss | DrillKind::AppLoss => {}
         }
+        plan.warn_about(&hubs).await?;
         Ok(plan)
+    }
+
+    async fn warn_about(&mut self, hubs: &[api::Hub]) -> Result<(), Failed> {
+        for hub in hubs {
+            let name = &hub.name;
+            if self.store.is_some() && hub.backup.is_none() && !hub.volatile {
+                self.warnings
+                    .push(format!("task hub {name} has no backup, so the result does not apply to it"));
+            }
+            if self.targets.is_empty() {
+                continue;
+            }
+            let lease = self.options.cluster.send(api::show_lease(name)).await?;
+            for (target, victims) in &self.targets {
+                let all = self.others.iter().chain([&self.contact]);
+                let survivors =
+                    Vec::from_iter(all.filter(|node| victims.iter().all(|it| it.name != node.name)));
+                if let Some(why) = real_hubs::stop_reason(hub, &lease, &survivors) {
+                    self.warnings.push(format!("task hub {name} would stop while {target} is down: {why}"));
+                    self.harmful.insert(target.clone());
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn choose_targets(&mut self) -> Result<(), Failed> {
@@ -113,6 +151,7 @@ impl Plan {
         );
         loop {
             let mut refusal = None;
+            self.warnings.clear();
             for (name, members) in &domains {
                 match cluster
                     .client
@@ -121,7 +160,10 @@ impl Plan {
                     .await
                 {
                     Ok(_) => drop(self.targets.insert(name.clone(), members.clone())),
-                    Err(failed) => refusal = Some(failed),
+                    Err(failed) => {
+                        self.warnings.push(format!("{name} is not a target: {}", failed.happened()));
+                        refusal = Some(failed);
+                    }
                 }
             }
             let Some(failed) = refusal.filter(|_| self.targets.is_empty()) else { return Ok(()) };
@@ -138,7 +180,7 @@ impl Plan {
 
     async fn choose_store(&mut self) -> Result<(), Failed> {
         let Options { cluster, standby, backup_to, .. } = &self.options;
-        let mut url = backup_to.clone();
+        let mut url = backup_to.clone().or_else(|| self.template.as_ref()?.backup.clone());
         if url.is_none() {
             let status = cluster.send(api::backup_status()).await?;
             url = status.default.map(|it| it.url).or(status.hubs.into_iter().find_map(|it| it.url));
@@ -160,6 +202,13 @@ impl Plan {
     /// Whether the drill also interrupts the cluster's real hubs.
     pub(crate) fn affects_other_hubs(&self) -> bool {
         !self.targets.is_empty()
+    }
+
+    pub(crate) fn scratch_settings(&self) -> String {
+        self.template.as_ref().map_or_else(
+            || "the defaults for new hubs".to_owned(),
+            |it| format!("like {} (partitions: {}, replicas: {})", it.name, it.partitions, it.replicas),
+        )
     }
 
     /// What will happen, in one sentence.

@@ -1,21 +1,28 @@
 //! The drills that destroy data, and then follow the runbook: `partition recover` or `hub restore`.
 
-use std::time::Instant;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
 
 use api::{DeleteHubQuery, FaultKind, NewFault, RecoverRequest, Recovery, RecoveryStage, RestoreState};
 use runtime::observe::codes;
 
 use super::cluster::{Endpoint, POLL_EVERY};
 use super::refused;
+use super::report::seconds;
 use super::run::{Run, done_despite};
 use crate::failed::Failed;
 use crate::output::cell;
 
+const OVERSHOOT: Duration = Duration::from_secs(1);
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+
 impl Run<'_> {
     /// Runs some orders and waits until they are safe, then runs more. Returns the time between the two groups.
     async fn protect(&mut self) -> Result<Instant, Failed> {
-        self.warm_up().await;
-        self.workload.stop().await;
+        if !self.plan.others.is_empty() {
+            self.until_replicated().await?;
+        }
+        self.workload.probe().await;
         if self.plan.store.is_some() {
             self.back_up().await?;
         } else {
@@ -24,19 +31,71 @@ impl Run<'_> {
         }
         let safe = Instant::now();
         self.warm_up().await;
+        if self.plan.store.is_some() {
+            self.measured.backup_lag = Some(self.measure_backup_lag().await?);
+        }
         Ok(safe)
     }
 
+    /// The most that a disaster could lose at any moment of an upload cycle. Stops early if that exceeds the pass mark.
+    async fn measure_backup_lag(&self) -> Result<Duration, Failed> {
+        self.timeline.add("measuring the backup lag over a full upload cycle");
+        // The first upload only marks the start of the cycle.
+        let mut longest = Duration::ZERO;
+        for _ in 0..2 {
+            let written = Cell::new(None);
+            let write = async {
+                self.workload.probe().await;
+                written.set(Some(Instant::now()));
+                Ok(())
+            };
+            longest = longest.max(tokio::try_join!(write, self.lag_until_uploaded(&written))?.1);
+            if longest > self.plan.options.marks.rpo {
+                self.timeline.add(&format!(
+                    "the backup is {} behind, and may fall further; see backup.interval",
+                    seconds(longest)
+                ));
+                break;
+            }
+        }
+        Ok(longest)
+    }
+
+    /// The longest lag until the backup has everything from before `written`, or until it exceeds the pass mark.
+    async fn lag_until_uploaded(&self, written: &Cell<Option<Instant>>) -> Result<Duration, Failed> {
+        let (mut longest, mut shown) = (Duration::ZERO, Instant::now());
+        loop {
+            let (written, asked) = (written.get(), Instant::now());
+            let status = self.cluster.send(api::hub_backup_status(self.hub)).await?;
+            if let Some(lag) = status.hubs.first().and_then(|it| it.rpo_ms).map(Duration::from_millis) {
+                // The peak lies between two samples.
+                longest = longest.max(lag + POLL_EVERY);
+                // Going a little past the mark lets the disaster show the loss too.
+                if lag > OVERSHOOT + self.plan.options.marks.rpo
+                    || written.is_some_and(|it| lag <= asked - it)
+                {
+                    return Ok(longest);
+                }
+                if written.is_some() && shown.elapsed() >= PROGRESS_EVERY {
+                    self.timeline
+                        .show(&format!("waiting for an upload; the backup is {} behind", seconds(lag)));
+                    self.timeline.allow(Duration::ZERO);
+                    shown = asked;
+                }
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+    }
+
     pub(super) async fn back_up(&self) -> Result<(), Failed> {
-        self.timeline.add("waiting until the backup is current");
+        self.timeline.add("taking the first backup");
         self.cluster.task(api::create_backup(self.hub, &api::CreateBackupQuery::default())).await.map(drop)
     }
 
     pub(super) async fn lose_replicas(&mut self, kind: FaultKind) -> Result<(), Failed> {
         let (cluster, hub) = (self.cluster, self.hub);
         self.skip("The time that an operator takes to notice, decide and get approval.");
-        self.skip("Lost machines: fencing them adds one node lease, and losing most seed nodes needs `outlast cluster recover`.");
-        self.skip("Messages between partitions: the scratch hub has one partition.");
+        self.skip("The loss of most seed nodes, which needs `outlast cluster recover`.");
         let safe = self.protect().await?;
         let since = self
             .inject(
@@ -50,10 +109,15 @@ impl Run<'_> {
             return Err(refused("a write was acknowledged without a quorum"));
         }
         let id = self.start_recovery().await?.id;
+        let mut staged =
+            cluster.until(api::show_recovery_receipt(id), |it| it.stage != RecoveryStage::Sealing).await?;
+        if staged.stage == RecoveryStage::Fencing {
+            self.timeline.add("fencing the lost replicas, which takes serving.lease");
+        }
         let is_staged = |it: &Recovery| {
             !matches!(it.stage, RecoveryStage::Sealing | RecoveryStage::Fencing | RecoveryStage::Staging)
         };
-        let staged = cluster.until(api::show_recovery_receipt(id), is_staged).await?;
+        staged = cluster.until(api::show_recovery_receipt(id), is_staged).await?;
         if staged.stage == RecoveryStage::AwaitingDecision {
             self.timeline.add(&format!(
                 "recovery {id}: data loss is {}; keeping what survived",
@@ -68,8 +132,37 @@ impl Run<'_> {
             // The receipt says that loss is impossible, so any loss fails the drill.
             self.measured.exposure = None;
         }
-        cluster.until(api::show_recovery_receipt(id), |it| it.stage == RecoveryStage::Done).await?;
-        self.end_outage(cluster, since).await
+        let done =
+            cluster.until(api::show_recovery_receipt(id), |it| it.stage == RecoveryStage::Done).await?;
+        self.end_outage().await;
+        if done.partitions.iter().any(|it| !it.messages.is_empty()) {
+            self.measured.has_broken_messages = true;
+            self.repair_relations().await?;
+        }
+        Ok(())
+    }
+
+    /// Follows the runbook for messages that a recovery has parked or lost.
+    async fn repair_relations(&self) -> Result<(), Failed> {
+        let (cluster, hub) = (self.cluster, self.hub);
+        self.timeline.add("resending parked messages, and terminating orders that wait for a lost one");
+        let parked = cluster.send(api::list_parked_messages(hub)).await?.messages;
+        if !parked.is_empty() {
+            let ids = parked.into_iter().map(|it| it.id).collect();
+            let resend = api::ResolveParkedRequest { ids, action: api::ParkedAction::Resend, dry_run: false };
+            cluster.send(api::resolve_parked_messages(hub, &resend)).await?;
+        }
+        // A child that has lost its parent finishes by itself.
+        let broken = cluster.send(api::list_broken_relations(hub)).await?.relations;
+        for parent in broken.iter().filter(|it| it.kind == "lost_child") {
+            // It may have ended meanwhile. Otherwise the audit reports it.
+            drop(
+                cluster
+                    .send(api::terminate_instance(hub, &parent.instance, &api::Termination::default()))
+                    .await,
+            );
+        }
+        Ok(())
     }
 
     async fn until_quorum_loss_is_declared(&self) -> Result<(), Failed> {
@@ -88,17 +181,16 @@ impl Run<'_> {
         // A node that is slow to report makes the plan fail, and a last upload makes it stale.
         let retried = [&codes::RECOVERY_REFUSED];
         loop {
-            let request = RecoverRequest { partitions: vec![0], ..RecoverRequest::default() };
+            let request =
+                RecoverRequest { partitions: (0..self.partitions).collect(), ..RecoverRequest::default() };
             let plan = self.cluster.send_despite(&retried, api::plan_recovery(self.hub, &request)).await?;
             let request = RecoverRequest { plan: Some(plan.plan), ..request };
             match self.cluster.send_despite(&retried, api::start_recovery(self.hub, &request)).await {
                 Err(failed) if failed.is(&codes::RECOVERY_PLAN_STALE) => tokio::time::sleep(POLL_EVERY).await,
                 started => {
-                    let survivor = plan.partitions.first().filter(|it| !it.from_backup);
-                    self.timeline.add(&format!(
-                        "recovering from {}",
-                        survivor.map_or("the backup", |it| it.node.as_str())
-                    ));
+                    let from_backup = plan.partitions.iter().any(|it| it.from_backup);
+                    let source = if from_backup { "the backup" } else { "the surviving replicas" };
+                    self.timeline.add(&format!("recovering from {source}"));
                     return started;
                 }
             }
@@ -148,6 +240,7 @@ impl Run<'_> {
         cluster.send_despite(&[&codes::RESTORE_REFUSED], api::thaw_hub(hub, &thaw)).await?;
         self.workload.add_worker(home)?;
         self.workload.start();
-        self.end_outage(cluster, since).await
+        self.end_outage().await;
+        Ok(())
     }
 }

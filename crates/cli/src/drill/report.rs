@@ -1,6 +1,6 @@
 //! Pass marks, the timeline, and the verdict that follows from the measurements.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,9 @@ use api::{DrillCheck, DrillEvent, DrillKind, DrillReport, DrillSpan, DrillVerdic
 use super::workload::{Audit, Entry, Loss};
 use crate::output::cell;
 
-const FINDINGS_MAX: usize = 20;
+pub(super) const FINDINGS_MAX: usize = 20;
+/// The time for a step of the setup, for healing, and for a recovery that misses its RTO.
+pub(super) const GRACE: Duration = Duration::from_secs(90);
 
 /// The limits that a drill must stay within.
 #[derive(Debug, Clone, Copy)]
@@ -34,17 +36,35 @@ impl Marks {
     }
 }
 
-/// The steps so far.
+/// The steps so far, and the deadline of the current one.
 pub(super) struct Timeline<'a> {
     began: Instant,
     started_at: jiff::Timestamp,
+    deadline: Cell<Instant>,
     events: RefCell<Vec<DrillEvent>>,
     report: &'a dyn Fn(&str),
 }
 
 impl<'a> Timeline<'a> {
     pub(super) fn new(report: &'a dyn Fn(&str)) -> Self {
-        Self { began: Instant::now(), started_at: jiff::Timestamp::now(), events: RefCell::default(), report }
+        let (began, started_at) = (Instant::now(), jiff::Timestamp::now());
+        Self { began, started_at, deadline: Cell::new(began + GRACE), events: RefCell::default(), report }
+    }
+
+    /// Moves the deadline to `time` and [`GRACE`] from now.
+    pub(super) fn allow(&self, time: Duration) {
+        self.deadline.set(Instant::now() + time + GRACE);
+    }
+
+    pub(super) async fn until_overdue(&self) {
+        while Instant::now() < self.deadline.get() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Shows progress that the report omits.
+    pub(super) fn show(&self, text: &str) {
+        (self.report)(text);
     }
 
     pub(super) fn add(&self, text: &str) {
@@ -80,6 +100,10 @@ pub(super) struct Measurements {
     pub(super) outages: Vec<(Instant, Option<Instant>)>,
     /// From the last time that all writes were known to be safe until the data was destroyed.
     pub(super) exposure: Option<Range<Instant>>,
+    /// The greatest age of a write that the backup lacked, if the recovery depends on the backup.
+    pub(super) backup_lag: Option<Duration>,
+    /// Whether the recovery's receipt lists lost or repeated messages between partitions.
+    pub(super) has_broken_messages: bool,
     pub(super) entries: Vec<Entry>,
     pub(super) audit: Option<Audit>,
     pub(super) charged_twice: usize,
@@ -136,6 +160,7 @@ impl Measurements {
             none("wrong results or histories", audit.map(|it| it.findings.all().count())),
             none("failed steps and health errors", Some(self.errors.len())),
         ];
+        checks.extend(self.backup_lag.map(|it| within("longest backup lag (RPO)", marks.rpo, Some(it))));
         // Work that was rolled back legitimately runs again.
         checks
             .extend(self.exposure.is_none().then(|| none("orders charged twice", Some(self.charged_twice))));
@@ -181,7 +206,7 @@ impl Measurements {
             verdict: if checks.iter().all(|it| it.passed) { DrillVerdict::Pass } else { DrillVerdict::Fail },
             started_at: format!("{:.3}", timeline.started_at),
             rto_ms: self.rto().map(millis),
-            rpo_ms: self.rpo().map(millis),
+            rpo_ms: self.rpo().map(|it| millis(it.max(self.backup_lag.unwrap_or_default()))),
             acknowledged: count(self.entries.iter().map(|it| it.acknowledged.len()).sum()),
             lost: self.audit.as_ref().map(|it| count(it.lost.len())),
             repeated: self.repeated,
@@ -223,6 +248,7 @@ pub(crate) fn text(report: &DrillReport) -> String {
         cell::plain(&report.lost),
         report.repeated
     ));
+    lines.extend(report.warnings.iter().map(|it| format!("warning: {}", cell::plain(it))));
     lines.extend(report.not_tested.iter().map(|it| format!("not tested: {}", cell::plain(it))));
     lines.push(format!("verdict: {}\n", word(report.verdict == DrillVerdict::Pass)));
     lines.join("\n")
@@ -261,6 +287,19 @@ mod tests {
         assert_eq!(failed(Some(30), &[14]), [1]);
         assert_eq!(failed(Some(30), &[9]), [1, 2]);
         assert_eq!(failed(Some(30), &[31]), [2]);
+    }
+
+    #[test]
+    fn a_lagging_backup_fails_although_the_disaster_happened_to_lose_nothing() {
+        let now = Instant::now();
+        let measured = Measurements {
+            outages: vec![(now, Some(now))],
+            backup_lag: Some(Duration::from_secs(31)),
+            audit: Some(Audit::default()),
+            ..Measurements::default()
+        };
+        let report = measured.report(Marks::of(DrillKind::Restore), &Timeline::new(&|_| {}));
+        assert_eq!((report.verdict, report.rpo_ms), (DrillVerdict::Fail, Some(31_000)));
     }
 
     #[test]

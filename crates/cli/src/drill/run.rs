@@ -1,26 +1,25 @@
 //! The steps of every drill: create the scratch hub, run orders through the disaster, heal, and read everything back.
 
-use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use api::{DrillKind, DrillReport, NewFault};
 use runtime::observe::codes;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::cluster::{Cluster, Endpoint, Member, POLL_EVERY};
 use super::plan::Plan;
 use super::refused;
-use super::report::{Measurements, Timeline, seconds};
+use super::report::{FINDINGS_MAX, GRACE, Measurements, Timeline, seconds};
 use super::workload::Workload;
 use crate::failed::Failed;
 use crate::shop::order::Order;
 
-/// The time for setting up, for healing, and for a recovery that misses its RTO.
-const GRACE: Duration = Duration::from_secs(90);
+/// How long a fault outlasts the drill's deadline, so that its expiry cannot pass for a recovery.
+const FAULT_MARGIN: Duration = Duration::from_secs(30);
 const REACH_MAX: Duration = Duration::from_secs(15);
 /// Orders that must complete before a fault.
-const WARM_UP_ORDERS: usize = 3;
+const WARM_UP_ORDERS: usize = 4;
 /// An instance that proves that a gRPC address belongs to this cluster.
 const MARKER: &str = "marker";
 
@@ -29,6 +28,7 @@ pub(super) struct Run<'a> {
     pub(super) plan: &'a Plan,
     pub(super) cluster: &'a Cluster,
     pub(super) hub: &'a str,
+    pub(super) partitions: u32,
     pub(super) timeline: &'a Timeline<'a>,
     pub(super) workload: Workload,
     pub(super) measured: Measurements,
@@ -40,12 +40,14 @@ pub(super) struct Run<'a> {
 pub(super) async fn run(plan: &Plan, timeline: &Timeline<'_>) -> Result<DrillReport, Failed> {
     let (options, hub) = (&plan.options, plan.hub.as_str());
     let cluster = &options.cluster;
+    let scratch = Box::pin(create_hub(plan, timeline)).await?;
     let mut run = Run {
         plan,
         cluster,
         hub,
         timeline,
-        workload: Workload::new(hub),
+        partitions: scratch.partitions,
+        workload: Workload::new(&scratch),
         measured: Measurements::default(),
         fault: None,
     };
@@ -53,9 +55,12 @@ pub(super) async fn run(plan: &Plan, timeline: &Timeline<'_>) -> Result<DrillRep
     if plan.temporary_store.is_some() {
         run.skip("A real backup store: no task hub has one, so the drill used a temporary directory.");
     }
-    let outcome = timeout(run.limit(), Box::pin(run.disaster())).await;
-    match outcome.unwrap_or_else(|_| Err(refused(format!("timed out after this step: {}", timeline.stage()))))
-    {
+    let outcome = tokio::select! {
+        biased;
+        () = timeline.until_overdue() => Err(refused(format!("timed out after this step: {}", timeline.stage()))),
+        outcome = Box::pin(run.disaster()) => outcome,
+    };
+    match outcome {
         Err(failed) if run.measured.outages.is_empty() => return Err(failed),
         Err(failed) => run.measured.errors.push(failed.happened().to_owned()),
         Ok(()) => {}
@@ -66,27 +71,43 @@ pub(super) async fn run(plan: &Plan, timeline: &Timeline<'_>) -> Result<DrillRep
         kind: options.kind.to_string(),
         server: cluster.url.clone(),
         hub: hub.to_owned(),
+        warnings: plan.warnings.iter().take(FINDINGS_MAX).map(|it| format!("{it:.400}")).collect(),
         ..report
     })
 }
 
+async fn create_hub(plan: &Plan, timeline: &Timeline<'_>) -> Result<api::Hub, Failed> {
+    let (cluster, name) = (&plan.options.cluster, &plan.hub);
+    timeline.add(&format!("creating the scratch hub {name}: {}", plan.scratch_settings()));
+    let mut hub = api::NewHub { name: name.clone(), one_domain_is_fine: true, ..api::NewHub::default() };
+    if let Some(real) = &plan.template {
+        let lease = cluster.send(api::show_lease(&real.name)).await?;
+        hub = api::NewHub {
+            partitions: Some(real.partitions),
+            mode: Some(real.mode),
+            survive: Some(real.survive).filter(|it| *it != api::HubSurvive::Host),
+            replicas: Some(real.replicas),
+            replicas_min: Some(real.replicas_min),
+            placement: real.placement.clone(),
+            follow_workers: Some(lease.follow_workers == Some(true)),
+            ..hub
+        };
+    }
+    if plan.options.kind == DrillKind::ZoneLoss {
+        // The plan has found that the real hubs survive the zone, if only by the luck of their placement.
+        hub.survive.get_or_insert(api::HubSurvive::Zone);
+    }
+    done_despite(&codes::HUB_EXISTS, cluster.send(api::create_hub(&hub)).await)?;
+    cluster.send(api::show_hub(name)).await
+}
+
 impl Run<'_> {
-    /// The time for the whole disaster. Its fault lasts at least this long, so expiry cannot pass for a recovery.
-    fn limit(&self) -> Duration {
-        self.plan.options.marks.rto * (1 + u32::from(self.plan.options.standby.is_some())) + GRACE
-    }
-
-    /// Recovering several partitions may break messages between them, which takes a person to repair.
-    fn partitions(&self) -> u32 {
-        if matches!(self.plan.options.kind, DrillKind::QuorumLoss | DrillKind::DataLoss) { 1 } else { 2 }
-    }
-
     pub(super) fn skip(&mut self, what: &str) {
         self.measured.not_tested.push(what.to_owned());
     }
 
     async fn disaster(&mut self) -> Result<(), Failed> {
-        Box::pin(self.create_hub()).await?;
+        Box::pin(self.prepare_hub()).await?;
         let home = self.reach(&self.plan.contact).await?;
         self.workload.add_client(&home)?;
         self.workload.add_worker(&home)?;
@@ -102,16 +123,7 @@ impl Run<'_> {
         }
     }
 
-    async fn create_hub(&self) -> Result<(), Failed> {
-        self.timeline.add(&format!("creating the scratch hub {}", self.hub));
-        let hub = api::NewHub {
-            name: self.hub.to_owned(),
-            partitions: Some(self.partitions()),
-            survive: (self.plan.options.kind == DrillKind::ZoneLoss).then_some(api::HubSurvive::Zone),
-            one_domain_is_fine: true,
-            ..api::NewHub::default()
-        };
-        done_despite(&codes::HUB_EXISTS, self.cluster.send(api::create_hub(&hub)).await)?;
+    async fn prepare_hub(&self) -> Result<(), Failed> {
         if let Some(store) = &self.plan.store {
             let backup = api::BackupSpec { to: store.clone(), keep_days: Some(1) };
             self.cluster.send(api::set_backup(self.hub, &api::BackupDryRun::default(), &backup)).await?;
@@ -146,10 +158,18 @@ impl Run<'_> {
 
     /// Waits until every replica of the scratch hub votes and has the whole log.
     pub(super) async fn until_replicated(&self) -> Result<Vec<api::Partition>, Failed> {
+        // In a cluster that has just formed, a hub starts with one replica.
+        let mut wanted = self.plan.others.len().min(2) + 1;
+        if let Some(real) = &self.plan.template {
+            wanted = wanted.min(real.replicas as usize);
+            if real.placement.is_some() {
+                wanted =
+                    wanted.min(self.cluster.send(api::show_partition(&real.name, 0)).await?.replicas.len());
+            }
+        }
         let is_settled = |partition: &api::Partition| {
             let voters = partition.voters.as_deref().unwrap_or_default();
-            // In a cluster that has just formed, a hub starts with one replica.
-            voters.len() > self.plan.others.len().min(2)
+            voters.len() >= wanted
                 && partition.replicas.iter().all(|it| voters.contains(&it.replica) && it.lag == Some(0))
         };
         Ok(self
@@ -162,20 +182,22 @@ impl Run<'_> {
     /// Starts the stream of orders, and waits until it flows.
     pub(super) async fn warm_up(&mut self) {
         self.timeline.add("submitting orders");
-        let began = Instant::now();
+        self.timeline.allow(Duration::ZERO);
         self.workload.start();
-        self.workload.until_completed(WARM_UP_ORDERS, began).await;
+        self.workload.probe().await;
+        self.workload.until_completed(WARM_UP_ORDERS).await;
     }
 
     /// Starts the clock of the RTO.
     pub(super) fn begin_outage(&mut self, at: Instant, what: &str) {
         self.measured.outages.push((at, None));
+        self.timeline.allow(self.plan.options.marks.rto);
         self.timeline.add(what);
     }
 
     /// Injects a fault, and returns a time at which it was in effect.
     pub(super) async fn inject(&mut self, fault: NewFault, what: &str) -> Result<Instant, Failed> {
-        let seconds = u32::try_from(self.limit().as_secs()).ok();
+        let seconds = u32::try_from((self.plan.options.marks.rto + GRACE + FAULT_MARGIN).as_secs()).ok();
         let fault = NewFault { seconds, drill: Some(self.hub.to_owned()), ..fault };
         let retried = [&codes::FAULT_UNSAFE];
         // The dry run waits out an election, so that it does not count as recovery time.
@@ -189,30 +211,16 @@ impl Run<'_> {
         Ok(Instant::now())
     }
 
-    /// Stops the clock once every partition has completed an order that was submitted after `since`.
-    pub(super) async fn end_outage(&mut self, owner: &Cluster, since: Instant) -> Result<(), Failed> {
-        let (mut seen, mut served, mut ended) = (BTreeSet::new(), BTreeSet::new(), since);
-        while served.len() < self.partitions() as usize {
-            let entries = self
-                .workload
-                .entries()
-                .into_iter()
-                .filter(|it| it.sent > since && !seen.contains(&it.order.id()));
-            let Some((completed, id)) = entries.filter_map(|it| Some((it.completed?, it.order.id()))).min()
-            else {
-                sleep(POLL_EVERY).await;
-                continue;
-            };
-            served.insert(owner.send(api::show_instance(self.hub, &id)).await?.partition);
-            seen.insert(id);
-            ended = completed;
-        }
+    /// Stops the clock once every partition has completed a new order.
+    pub(super) async fn end_outage(&mut self) {
+        self.workload.probe().await;
+        let ended = Instant::now();
+        self.timeline.allow(Duration::ZERO);
         if let Some((began, end)) = self.measured.outages.last_mut() {
             *end = Some(ended);
             self.timeline
                 .add(&format!("orders complete again, {} after the outage began", seconds(ended - *began)));
         }
-        Ok(())
     }
 
     async fn conclude(&mut self) {
@@ -222,7 +230,8 @@ impl Run<'_> {
         }
         self.timeline.add("reading every acknowledged order back");
         self.measured.entries = self.workload.entries();
-        match self.workload.audit().await {
+        let broken = self.measured.exposure.clone().filter(|_| self.measured.has_broken_messages);
+        match self.workload.audit(broken.as_ref()).await {
             Ok(audit) => self.measured.audit = Some(audit),
             Err(why) => self.measured.errors.push(why),
         }

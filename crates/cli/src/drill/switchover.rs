@@ -65,6 +65,7 @@ impl Run<'_> {
             return Err(refused(format!("the switchover was aborted: {}", link.aborted.unwrap_or_default())));
         }
         self.timeline.add(&format!("{} owns the scratch hub", cluster.url));
-        self.end_outage(cluster, Instant::now()).await
+        self.end_outage().await;
+        Ok(())
     }
 }

@@ -2,10 +2,12 @@
 //!
 //! Each write is sent once, because a retry could hide the loss of the first attempt.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use outlast_sdk::{Client, Error, Running, Worker};
+use engine::id::InstanceId;
+use outlast_sdk::{Client, Error, Running, Status, Worker};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -16,6 +18,8 @@ use crate::shop::verify::{Findings, Outcome};
 
 const ORDER_EVERY: Duration = Duration::from_millis(250);
 const IN_FLIGHT_MAX: usize = 8;
+/// The partitions that are probed at once.
+const PROBES_MAX: usize = 64;
 const CALL_MAX: Duration = Duration::from_secs(5);
 const ORDER_MAX: Duration = Duration::from_secs(30);
 /// How long the final check waits for one order.
@@ -56,6 +60,24 @@ struct Ledger {
     clients: Vec<Client>,
     current: usize,
     entries: Vec<Entry>,
+    /// The number of each partition's latest order.
+    latest: Vec<u32>,
+}
+
+impl Ledger {
+    /// The next order whose id belongs to this partition.
+    fn next_order(&mut self, partition: usize, is_suitable: fn(&Order) -> bool) -> Order {
+        let count = u32::try_from(self.latest.len()).unwrap_or(u32::MAX);
+        loop {
+            self.latest[partition] += 1;
+            let order = Order::new(self.latest[partition]);
+            let is_here =
+                InstanceId::parse(&order.id()).is_ok_and(|it| it.partition(count).0 as usize == partition);
+            if is_here && is_suitable(&order) {
+                return order;
+            }
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -76,8 +98,10 @@ fn unusable(endpoint: &Endpoint, error: &Error) -> Failed {
 }
 
 impl Workload {
-    pub(super) fn new(hub: &str) -> Self {
-        Self { hub: hub.to_owned(), ..Self::default() }
+    pub(super) fn new(hub: &api::Hub) -> Self {
+        let workload = Self { hub: hub.name.clone(), ..Self::default() };
+        workload.ledger.lock().latest = vec![0; hub.partitions as usize];
+        workload
     }
 
     pub(super) fn client(&self, endpoint: &Endpoint) -> Result<Client, Failed> {
@@ -112,15 +136,15 @@ impl Workload {
         self.workers.retain(|(url, _)| *url != endpoint.url);
     }
 
-    /// Submits orders until [`Self::stop`].
+    /// Submits orders to each partition in turn, until [`Self::stop`].
     pub(super) fn start(&mut self) {
         let ledger = self.ledger.clone();
         self.stream.spawn(async move {
-            let mut orders = JoinSet::new();
-            loop {
+            let (mut orders, partitions) = (JoinSet::new(), ledger.lock().latest.len());
+            for partition in (0..partitions).cycle() {
                 while orders.try_join_next().is_some() {}
                 if orders.len() < IN_FLIGHT_MAX {
-                    orders.spawn(ledger.clone().submit());
+                    orders.spawn(ledger.clone().submit(partition, |_| true));
                 }
                 sleep(ORDER_EVERY).await;
             }
@@ -135,20 +159,40 @@ impl Workload {
         self.ledger.lock().entries.clone()
     }
 
-    /// Waits until `count` orders that were submitted after `since` have completed.
-    pub(super) async fn until_completed(&self, count: usize, since: Instant) {
-        while self.entries().iter().filter(|it| it.sent >= since && it.completed.is_some()).count() < count {
+    /// Returns once every partition has completed a new order.
+    pub(super) async fn probe(&self) {
+        let (mut probes, partitions) = (JoinSet::new(), self.ledger.lock().latest.len());
+        for partition in 0..partitions {
+            if probes.len() == PROBES_MAX {
+                probes.join_next().await;
+            }
+            let ledger = self.ledger.clone();
+            probes.spawn(async move {
+                // The timer of an order that is never packed would count as recovery time.
+                while !ledger.clone().submit(partition, Order::is_packed).await {
+                    sleep(POLL_EVERY).await;
+                }
+            });
+        }
+        probes.join_all().await;
+    }
+
+    /// Waits until `count` orders have completed.
+    pub(super) async fn until_completed(&self, count: usize) {
+        while self.entries().iter().filter(|it| it.completed.is_some()).count() < count {
             sleep(POLL_EVERY).await;
         }
     }
 
     /// Reads every acknowledged order back from the first cluster, and lets the open ones finish.
-    pub(super) async fn audit(&self) -> Result<Audit, String> {
+    ///
+    /// An order that was submitted during `broken` may have lost a message. If it does not complete, it counts as lost.
+    pub(super) async fn audit(&self, broken: Option<&Range<Instant>>) -> Result<Audit, String> {
         let (client, mut audit) =
             (self.ledger.lock().clients.first().cloned().ok_or("no order was submitted")?, Audit::default());
         for entry in self.entries().iter().filter(|it| !it.acknowledged.is_empty()) {
-            let began = Instant::now();
-            while let Err(error) = Box::pin(check(&client, entry, &mut audit)).await {
+            let (began, may_be_broken) = (Instant::now(), broken.is_some_and(|it| it.contains(&entry.sent)));
+            while let Err(error) = Box::pin(check(&client, entry, may_be_broken, &mut audit)).await {
                 if !error.is_outcome_unknown() || began.elapsed() > CHECK_MAX {
                     return Err(format!("{} cannot be read, or does not finish: {error}", entry.order.id()));
                 }
@@ -159,7 +203,7 @@ impl Workload {
     }
 }
 
-async fn check(client: &Client, entry: &Entry, audit: &mut Audit) -> Result<(), Error> {
+async fn check(client: &Client, entry: &Entry, may_be_broken: bool, audit: &mut Audit) -> Result<(), Error> {
     let (order, id) = (&entry.order, entry.order.id());
     let writes = ["start", "event"].into_iter().zip(&entry.acknowledged);
     let losses = writes.map(|(write, at)| Loss {
@@ -182,6 +226,8 @@ async fn check(client: &Client, entry: &Entry, audit: &mut Audit) -> Result<(), 
     }
     if instance.output::<Receipt>().is_ok_and(|it| it.packed_by == RESENT) {
         audit.lost.extend(losses.skip(1));
+    } else if may_be_broken && instance.status != Status::Completed {
+        audit.lost.extend(losses);
     } else {
         let history = client.history(&id).await?;
         audit.findings.add(order, &Outcome::Ended(Box::new(instance), history));
@@ -194,11 +240,12 @@ impl Shared {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn submit(self) {
+    /// Returns whether the order has ended.
+    async fn submit(self, partition: usize, is_suitable: fn(&Order) -> bool) -> bool {
         let (index, order, used, client) = {
             let mut ledger = self.lock();
             let (index, used) = (ledger.entries.len(), ledger.current);
-            let order = Order::new(u32::try_from(index + 1).unwrap_or(u32::MAX));
+            let order = ledger.next_order(partition, is_suitable);
             ledger.entries.push(Entry {
                 order: order.clone(),
                 sent: Instant::now(),
@@ -216,6 +263,7 @@ impl Shared {
             ledger.entries[index].failed = Some(Instant::now());
             ledger.current = (used + 1) % ledger.clients.len();
         }
+        outcome.is_ok()
     }
 
     async fn follow(&self, client: &Client, order: &Order, index: usize) -> Result<(), Error> {

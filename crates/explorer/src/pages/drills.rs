@@ -148,6 +148,7 @@ fn report(report: &DrillReport) -> Markup {
         (view::card("Pass marks", &view::table(&["Result", "Check", "At most", "Measured"], &checks)))
         (view::card("Timeline", &timeline(report)))
         @if !report.findings.is_empty() { (view::card("Findings", &bullets(&report.findings))) }
+        @if !report.warnings.is_empty() { (view::card("Warnings", &bullets(&report.warnings))) }
         (view::card("Not tested", &bullets(&report.not_tested)))
     }
 }
