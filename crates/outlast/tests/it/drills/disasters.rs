@@ -8,31 +8,20 @@ use crate::scratch::Scratch;
 use crate::server::{NOT_PASSED, Server, Settings};
 
 /// The machine is overloaded, and these tests assert no speed.
-const PATIENT: &str = "--settle 1m --rto 2m";
+const PATIENT: &str = "--like orders --rto 2m";
 
-fn site(name: &'static str, zone: &'static str) -> Settings {
-    let settings = vec![
-        ("OUTLAST_LOCATION__SITE", name),
-        ("OUTLAST_LOCATION__FAULT_DOMAIN", zone),
-        ("OUTLAST_FAULTS__ENABLED", "true"),
+fn site(name: &'static str) -> Settings {
+    let settings = [
         ("OUTLAST_DRILLS__INTERVAL", "1s"),
         ("OUTLAST_DRILLS__TIMEOUT", if name == "east" { "5s" } else { "2m" }),
-        ("OUTLAST_LEASE__FAILOVER_TIMEOUT", "3s"),
-        ("OUTLAST_PLACEMENT__REPLACE_AFTER", "1h"),
         ("OUTLAST_BACKUP__INTERVAL", "500ms"),
     ];
-    settings.leak()
+    super::site(name, &settings)
 }
 
 fn drill(server: &Server, scratch: &Scratch, arguments: &str, exit: i32) -> Value {
-    let [json, html] = ["report.json", "report.html"].map(|it| scratch.join(it).display().to_string());
-    let mut program =
-        server.outlast(&words(&format!("drill run {arguments} {PATIENT} --report {json} --report {html}")));
-    assert_eq!(program.ended().code(), Some(exit), "{}", program.transcript());
-    let report: Value = serde_json::from_str(&std::fs::read_to_string(json).unwrap()).unwrap();
-    assert_eq!(report["verdict"], if exit == 0 { "pass" } else { "fail" });
+    let report = super::drill(server, scratch, &format!("{arguments} {PATIENT}"), exit);
     assert!(report["rto_ms"].as_u64() > Some(0) && report["acknowledged"].as_u64() > Some(6), "{report}");
-    assert!(std::fs::read_to_string(html).unwrap().contains(report["hub"].as_str().unwrap()));
     report
 }
 
@@ -42,20 +31,22 @@ fn lock(server: &Server, scratch: &Scratch) {
         run(server, &format!("credential create {name} --role recovery-admin"));
     }
     let file = scratch.join("cluster.toml");
-    std::fs::write(&file, "locked = true\nsecond_person = true\n[hubs.attic]\n").unwrap();
+    std::fs::write(&file, "locked = true\nsecond_person = true\n[hubs.attic]\n[hubs.orders]\n").unwrap();
     let apply = format!("cluster apply {}", file.display());
     run(server, &format!("{apply} --plan {}", run(server, &apply)["plan"].as_str().unwrap()));
 }
 
 #[test]
 fn every_drill_passes_on_three_nodes_and_a_planted_loss_fails() {
-    let mut cluster =
-        Cluster::of_each(&[site("west", "/eu/1"), site("east", "/eu/2"), site("south", "/eu/3")]);
+    let mut cluster = Cluster::of_each(&["west", "east", "south"].map(site));
     let (scratch, server) = (Scratch::new(), cluster.nodes[0].server());
+    run(cluster.nodes[2].server(), "hub create orders --partitions 2");
+    run(server, "lease failure-timeout orders 3s");
     lock(server, &scratch);
     let store = format!("--backup-to {}", scratch.join("store").display());
     for kind in ["node-loss", "zone-loss", "site-loss", "app-loss"] {
         assert_eq!(drill(server, &scratch, kind, 0)["lost"], 0);
+        server.poll_json(&words("lease show orders"), |it| it["owner"] == "south");
     }
     for kind in ["quorum-loss", "data-loss", "restore"] {
         drill(server, &scratch, &format!("{kind} --rpo 2m {store}"), 0);
@@ -97,7 +88,7 @@ fn every_drill_passes_on_three_nodes_and_a_planted_loss_fails() {
 }
 
 fn kill_the_client_during_its_fault(server: &Server) {
-    let mut client = server.outlast(&words(&format!("drill run quorum-loss {PATIENT}")));
+    let mut client = server.outlast(&words(&format!("drill run quorum-loss --settle 1m {PATIENT}")));
     // With its short timeout, the cluster may even abort the drill first.
     client
         .wait_for("the fault", |line| (line.contains("(fault ") || line.contains("has ended")).then_some(()));
