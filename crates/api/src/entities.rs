@@ -106,6 +106,9 @@ pub struct Entity {
     /// Why no worker can run the entity. Calls fail until it is resumed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stuck: Option<String>,
+    /// Its signals to itself are discarded until it is resumed.
+    #[serde(default)]
+    pub stopped: bool,
     /// Size of the state. Absent if it has no state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_bytes: Option<u32>,

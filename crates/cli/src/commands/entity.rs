@@ -134,6 +134,7 @@ const COLUMNS: &[Column<api::Entity>] = &[
     wide("STATE", |it, _| cell::short(&it.state, VALUE_LETTERS_MAX)),
     wide("BYTES", |it, _| cell::plain(&it.state_bytes)),
     wide("PARTITION", |it, _| cell::plain(&it.partition)),
+    wide("STOPPED", |it, _| cell::plain(&it.stopped)),
 ];
 
 const LOCKS: &[Column<api::Entity>] = &[
@@ -155,12 +156,11 @@ const FIELDS: &[Column<api::Entity>] = &[
     column("LOCKED BY", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.instance))),
     column("LOCKED SINCE", |it, look| cell::time(&it.locked_by.as_ref().map(|it| &it.since), look)),
     column("STUCK", |it, _| cell::plain(&it.stuck)),
+    column("STOPPED", |it, _| cell::plain(&it.stopped)),
     wide("LOCKED BY EXECUTION", |it, _| cell::plain(&it.locked_by.as_ref().map(|it| &it.execution))),
     wide("BYTES", |it, _| cell::plain(&it.state_bytes)),
     wide("PARTITION", |it, _| cell::plain(&it.partition)),
 ];
-
-const STOPPED: &str = "the entity is stopped: its signals to itself are discarded until it is resumed";
 
 const SIGNALS: &[Column<api::ScheduledSignal>] = &[
     column("OPERATION", |it, _| cell::plain(&it.operation)),
@@ -181,13 +181,6 @@ impl Entity {
             Self::Show { id, local } => {
                 let entity = Client::of(global).send(local.apply(api::show_entity(hub, &id))).await?;
                 hint_age(entity.as_of.as_ref(), global);
-                // A stale read must not wait for the leader, and older servers lack this route.
-                if entity.as_of.is_none() {
-                    let signals = api::list_entity_signals(hub, &id, &api::SignalsQuery::default());
-                    if Client::of(global).send(signals).await.is_ok_and(|page| page.stopped) {
-                        global.hint(STOPPED);
-                    }
-                }
                 output::show(&entity, FIELDS, global)
             }
             Self::Signal(Signal { id, operation, data, at, queue }) => {
@@ -237,7 +230,7 @@ async fn signals(id: &str, global: &Global) -> Result<Exit, Failed> {
         }
     };
     if stopped {
-        global.hint(STOPPED);
+        global.hint("the entity is stopped: its signals to itself are discarded until it is resumed");
     }
     let mut list = Document::list("signals", rows);
     list.annotate("stopped", stopped);

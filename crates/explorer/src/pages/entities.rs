@@ -28,6 +28,7 @@ pub(crate) async fn list(ctx: &Context<'_>) -> Result<Page> {
                 td {
                     (view::instance_link(ctx, &it.id))
                     @if it.stuck.is_some() { " " (view::badge(Tone::Bad, "Stuck")) }
+                    @if it.stopped { " " (view::badge(Tone::Warning, "Stopped")) }
                 }
                 td { (it.state_bytes.map_or_else(|| "None".to_owned(), |size| bytes(size.into()))) }
                 td { (it.backlog) }
@@ -74,11 +75,10 @@ pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
         None => ctx.api.call(api::list_entity_signals(&ctx.hub, id, &query)).await.ok(),
         Some(_) => None,
     };
-    let is_stopped = signals.as_ref().is_some_and(|it| it.stopped);
     let body = html! {
         (view::staleness(entity.as_of.as_ref()))
         @if let Some(why) = &entity.stuck { (view::notice(Tone::Bad, "No worker can run this entity", why)) }
-        @if is_stopped {
+        @if entity.stopped {
             (view::notice(Tone::Warning, "Stopped", "Its signals to itself are discarded until it is resumed."))
         }
         section.card { dl.facts {
@@ -97,7 +97,7 @@ pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
     let buttons = html! {
         (actions::button(ctx, "entity signal", id))
         (actions::button(ctx, "entity stop", id))
-        @if entity.stuck.is_some() || is_stopped { (actions::button(ctx, "entity resume", id)) }
+        @if entity.stuck.is_some() || entity.stopped { (actions::button(ctx, "entity resume", id)) }
     };
     Ok(Page { buttons, ..Page::live(id, body) })
 }

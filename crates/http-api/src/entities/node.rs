@@ -101,6 +101,7 @@ fn to_api(hub: &Hub, view: EntityView) -> Entity {
             codes: Vec::new(),
         }),
         stuck: view.stuck,
+        stopped: view.is_stopped,
         state_bytes: view.state_bytes,
         state: view.state.as_deref().map(stored_json),
     }

@@ -21,6 +21,8 @@ pub(super) struct WireEntity {
     state: Option<String>,
     #[prost(string, optional, tag = "7")]
     stuck: Option<String>,
+    #[prost(bool, tag = "8")]
+    is_stopped: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -71,6 +73,7 @@ impl From<&EntityView> for WireEntity {
             state_bytes: view.state_bytes,
             state: view.state.clone(),
             stuck: view.stuck.clone(),
+            is_stopped: view.is_stopped,
         }
     }
 }
@@ -85,6 +88,7 @@ impl WireEntity {
             state_bytes: self.state_bytes,
             state: self.state,
             stuck: self.stuck,
+            is_stopped: self.is_stopped,
         })
     }
 }

@@ -82,6 +82,7 @@ fn entity_view() -> EntityView {
         state_bytes: Some(0),
         state: Some(String::new()),
         stuck: None,
+        is_stopped: true,
     }
 }
 

@@ -51,6 +51,8 @@ pub struct EntityView {
     pub state: Option<String>,
     /// Why no worker can run it.
     pub stuck: Option<String>,
+    /// Its signals to itself are discarded.
+    pub is_stopped: bool,
 }
 
 /// A lock that is held.
@@ -151,7 +153,8 @@ pub fn entity(rows: &WorkingSet, id: &EntityId, with_state: bool) -> Result<Opti
     let tx = Transaction::new(rows);
     let Some(entity) = load(&tx, id)? else { return Ok(None) };
     let state = if with_state { state(&tx, &entity)? } else { None };
-    Ok(Some(EntityView { state, ..bare(entity) }))
+    let is_stopped = tx.bytes(&keys::stopped(id.as_str()))?.is_some();
+    Ok(Some(EntityView { state, is_stopped, ..bare(entity) }))
 }
 
 fn bare(entity: Entity) -> EntityView {
@@ -166,6 +169,7 @@ fn bare(entity: Entity) -> EntityView {
         state_bytes: row.state_bytes,
         state: None,
         stuck: row.stuck,
+        is_stopped: false,
     }
 }
 
@@ -204,7 +208,7 @@ pub fn entities(
     let mut last = None;
     for (key, bytes) in &page {
         if entities.len() >= limit {
-            return Ok(EntitiesPage { entities, next: last });
+            return page_of(&tx, entities, last);
         }
         let Some(id) = entity_of(key) else { continue };
         let view = bare(Entity { id, row: decode(bytes) });
@@ -214,6 +218,14 @@ pub fn entities(
         }
     }
     let next = last.filter(|_| page.len() >= limits::CASCADE_ROWS_MAX);
+    page_of(&tx, entities, next)
+}
+
+fn page_of(tx: &Transaction, mut entities: Vec<EntityView>, next: Option<EntityId>) -> Loaded<EntitiesPage> {
+    tx.want(entities.iter().map(|it| keys::stopped(it.entity.as_str())))?;
+    for view in &mut entities {
+        view.is_stopped = tx.bytes(&keys::stopped(view.entity.as_str()))?.is_some();
+    }
     Ok(EntitiesPage { entities, next })
 }
 

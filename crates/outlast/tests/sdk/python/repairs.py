@@ -164,7 +164,10 @@ def an_entity_is_stopped():
     run("entity signal @clock@a tick")
     eventually("the last tick", lambda: run("entity show @clock@a")["state"], 2)
     assert run("entity signals @clock@a") == {"schema": 1, "signals": [], "stopped": True}
+    assert run("entity show @clock@a")["stopped"]
+    assert [it["id"] for it in run("entity list")["entities"] if it["stopped"]] == ["@clock@a"]
     run("entity resume @clock@a")
+    assert not run("entity show @clock@a")["stopped"]
     run("entity signal @clock@a tick")
     eventually("the next tick", scheduled, ["tick"])
 
