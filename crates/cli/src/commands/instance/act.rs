@@ -5,6 +5,7 @@
 
 use api::{BulkAction, BulkRequest};
 use clap::Args;
+use runtime::observe::codes;
 
 use super::bulk::Selection;
 use super::queue::Queue;
@@ -93,7 +94,8 @@ impl Raise {
         let request = self.queue.apply(api::raise_event(&global.hub, &self.id, &self.event, data.as_deref()));
         let done = batch::write(&Client::of(global), request, |it| it.id.clone(), global).await?;
         if done.applied.as_ref().is_some_and(|it| !it.changed) {
-            global.hint("no event was added: the instance has ended, or this request was a retry");
+            let cause = format!("instance {:?} has ended, so event {:?} was dropped", self.id, self.event);
+            return Err(Failed::new(Exit::Failure, &codes::EVENT_DROPPED, cause));
         }
         output::show_rows(&Document::list("instances", vec![done]), CHANGED, global)
     }

@@ -141,6 +141,7 @@ def a_running_instance_is_reset():
     reaches("shipment", 2)
     released.set()
     assert (ended("shipment"), runs["slow"]) == ([2, len(LARGE), len(LARGE)], 1)
+    assert "OL-2161" in run("instance raise shipment note", code=1)
 
 
 def bulk_actions_go_through_roots():

@@ -368,4 +368,9 @@ super::codes! { REQUEST_CODES
         "Nothing was changed."
         "Use the nearest valid event that the message names, or choose one from `outlast instance history ID`."
     }
+    Error EVENT_DROPPED "OL-2161" "event was dropped because the instance has ended" {
+        "The instance is completed or terminated, or has failed and cannot keep events for a rewind."
+        "The event was not stored. SDK calls still succeed, and the HTTP API returns `changed: false`."
+        "Check it with `outlast instance show ID`. Restart, rewind or reset it, then raise the event again."
+    }
 }
