@@ -28,6 +28,8 @@ pub struct RewindQuery {
     pub execution: Option<String>,
     /// Continue the critical section in which the instance failed, although its entities may have changed since.
     pub relock: Option<bool>,
+    /// With `to`: reset even if external events of sub-orchestrations cannot be delivered again.
+    pub allow_event_loss: Option<bool>,
     /// Only return the plan.
     pub dry_run: Option<bool>,
 }
@@ -46,7 +48,7 @@ pub struct RewindPlan {
 /// A step or external event that a rewind affects.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct RewindStep {
-    /// Number of its history event.
+    /// Number of its history event. A sub-orchestration's event has that of the step that started it, or 0.
     pub event: u64,
     /// `activity`, `sub-orchestration`, `timer`, `event`, `sent-event`, `entity-call`, `entity-signal`, `lock` or
     /// `unlock`.

@@ -34,6 +34,12 @@ pub const ENTRY_BYTES_MAX: usize = 32 << 20;
 pub const WORK_ITEM_BYTES_MAX: usize = 4 << 20;
 /// Bytes of history that one entry may read, to rewind it or to find which actions sent with a failure already ran.
 pub const REWIND_BYTES_MAX: u64 = 16 << 20;
+/// Bytes of the events of descendants that one reset carries in its entry.
+pub const REDELIVERY_BYTES_MAX: usize = 8 << 20;
+/// Descendants whose events one reset reads, with one query each.
+pub const RESET_DESCENDANTS_MAX: usize = 10_000;
+/// Levels of those descendants. Each nests a message, and decoding stops at 100.
+pub const RESET_DEPTH_MAX: usize = 32;
 /// Actions in one turn: a fan-out of 100,000 and room to spare.
 pub const TURN_ACTIONS_MAX: usize = 120_000;
 /// The limit on a turn's actions that applies to entries of `cluster_version`.

@@ -215,12 +215,15 @@ fn visit_command<E>(
             }
             &mut command.state
         }
+        Command::Rewind(command) => {
+            let record = command.to.as_mut().and_then(|to| to.descendants.as_mut());
+            return record.map_or(Ok(()), |it| it.payloads().into_iter().try_for_each(visit));
+        }
         // These carry no user payloads, or only ones that were ingested earlier.
         Command::Suspend(_)
         | Command::Resume(_)
         | Command::Purge(_)
         | Command::Restart(_)
-        | Command::Rewind(_)
         | Command::ResendEvents(_)
         | Command::DeleteEntity(_)
         | Command::ReleaseLock(_)

@@ -6,7 +6,7 @@
 
 use engine::partition::collections;
 use engine::partition::relations;
-use engine::partition::{entities::signals, rewind_preview};
+use engine::partition::{entities::signals, reset_descendants, rewind_preview};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -109,6 +109,9 @@ impl Partition {
             Query::RewindPreview(command) => {
                 QueryResult::RewindPreview(self.see(|rows| rewind_preview::preview(rows, command))?)
             }
+            Query::ReceivedEvents(child) => QueryResult::ReceivedEvents(Box::new(
+                self.see(|rows| reset_descendants::received(rows, child))?,
+            )),
             Query::Signals(scan) => QueryResult::Signals(self.see(|rows| signals::scheduled(rows, scan))?),
             Query::Counts => QueryResult::Counts(self.see(view::counts)?),
             Query::Schedule { name } => QueryResult::Schedule(self.schedule(name)?.map(Box::new)),

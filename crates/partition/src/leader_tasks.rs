@@ -159,7 +159,10 @@ impl Partition {
         found.truncate(count);
         let mut rewinds = 0;
         found.retain(|(_, message)| {
-            rewinds += usize::from(matches!(message.body, Some(MessageBody::RewindChild(_))));
+            rewinds += usize::from(match &message.body {
+                Some(MessageBody::StartChild(start)) => start.redelivery.is_some(),
+                body => matches!(body, Some(MessageBody::RewindChild(_) | MessageBody::ForwardEvents(_))),
+            });
             rewinds <= REWINDS_MAX
         });
         let before = outputs.perform.len();

@@ -13,6 +13,7 @@ use engine::partition::entities::signals::{SignalsPage, SignalsScan};
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
 use engine::partition::maintenance::{self, ParkedId, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
+use engine::partition::reset_descendants::Received;
 use engine::partition::rewind_preview::Preview;
 use engine::partition::schedules::ScheduleView;
 use engine::partition::search::{self, Matches};
@@ -133,6 +134,8 @@ queries! {
     Locks { after: Option<EntityId>, limit: usize } -> Vec<LockedEntity>;
     /// What a rewind or reset would do. Needs cluster version 6.
     RewindPreview(Box<Rewind>) -> Preview;
+    /// The external events of a child that a reset would discard. Needs cluster version 6.
+    ReceivedEvents(Box<Child>) -> Box<Received>;
     /// A page of an entity's scheduled signals. Needs cluster version 6.
     Signals(SignalsScan) -> SignalsPage;
     /// Instances by status.

@@ -7,6 +7,8 @@
 //! validates a command when it builds it. `apply` assumes that it is well formed, and returns a
 //! refusal if the state does not allow it.
 
+pub(crate) use crate::partition::redelivery::Unread;
+pub use crate::partition::redelivery::{ForwardEvents, Redelivery, Withheld};
 pub use crate::partition::rerun::{ChildRewind, RESET_SINCE, ResetPoint, Restart, Rewind, RewindChild};
 
 use std::collections::BTreeMap;

@@ -11,7 +11,7 @@ use crate::partition::state::keys::{self, TaskKey};
 use crate::rows::{Key, Needs, Range, Transaction, WorkingSet, decode};
 
 /// A parent's record of a sub-orchestration. Also its wire format between nodes.
-#[derive(Clone, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Child {
     /// The child's id; empty if it was removed or never had one.
     #[prost(string, tag = "1")]

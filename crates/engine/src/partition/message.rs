@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 
 use crate::event::{FailureDetails, HistoryEvent, TraceContext};
 use crate::partition::entities::command::*;
+use crate::partition::redelivery::{ForwardEvents, Redelivery};
 use crate::partition::rerun::RewindChild;
 
 /// One message between partitions.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Message {
     /// The message's content.
-    #[prost(oneof = "MessageBody", tags = "1, 2, 3, 4, 5, 6, 10, 20, 21, 22, 23, 24, 25, 26")]
+    #[prost(oneof = "MessageBody", tags = "1, 2, 3, 4, 5, 6, 10, 11, 20, 21, 22, 23, 24, 25, 26")]
     pub body: Option<MessageBody>,
 }
 
@@ -41,6 +42,9 @@ pub enum MessageBody {
     /// A rewound parent waits for its child again.
     #[prost(message, tag = "10")]
     RewindChild(RewindChild),
+    /// A child that a reset discarded passes its last events on.
+    #[prost(message, tag = "11")]
+    ForwardEvents(ForwardEvents),
     /// An operation for an entity.
     #[prost(message, tag = "20")]
     EntityOperation(EntityOperation),
@@ -123,6 +127,9 @@ pub struct StartChild {
     /// Replace a finished instance with this id, even if it is not a child of `parent`.
     #[prost(bool, tag = "200")]
     pub replaces_finished: bool,
+    /// The events of the child that it replaces after a reset.
+    #[prost(message, optional, boxed, tag = "201")]
+    pub redelivery: Option<Box<Redelivery>>,
 }
 
 /// Notifies a parent that its sub-orchestration has ended.

@@ -18,6 +18,7 @@ mod message;
 mod outstanding;
 mod payloads;
 pub mod purges;
+mod redelivery;
 pub mod relations;
 mod replay_check;
 mod request;
@@ -29,7 +30,7 @@ pub(crate) mod state;
 pub mod view;
 mod waiting;
 
-pub use apply::rewind::preview as rewind_preview;
+pub use apply::rewind::{descendants as reset_descendants, preview as rewind_preview};
 pub use outstanding::{Cursor, outstanding};
 pub use state::status::StatusName;
 

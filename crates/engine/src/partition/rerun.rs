@@ -3,7 +3,7 @@
 //! For replacing an instance by a start with the same id, see
 //! [`crate::partition::command::ReusePolicy`].
 
-use crate::partition::command::{RequestId, StartChild};
+use crate::partition::command::{Redelivery, RequestId, StartChild};
 
 /// First cluster version with resets, rewind previews, events kept for failed instances and recursive restarts.
 pub const RESET_SINCE: u32 = 6;
@@ -59,6 +59,12 @@ pub struct ResetPoint {
     /// The execution whose history the position refers to; empty for the current one.
     #[prost(string, tag = "2")]
     pub execution: String,
+    /// The events of the descendants that it discards, including those that an earlier reset still holds.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub descendants: Option<Box<Redelivery>>,
+    /// Keys of the events that those descendants sent, and will send again.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub resent: Vec<u64>,
 }
 
 /// What a rewound parent asks of a child that has ended without success.

@@ -422,6 +422,7 @@ pub fn instance(
             Value::Input => with_values,
             Value::Output => with_values && ended,
             Value::CustomStatus | Value::Failure => true,
+            Value::Redelivery => false,
         };
         requested && instance.row.has_value(*value)
     };
@@ -436,6 +437,7 @@ pub fn instance(
             Value::Output => view.output = row.text,
             Value::CustomStatus => view.custom_status = row.text,
             Value::Failure => view.failure = row.failure,
+            Value::Redelivery => {}
         }
     }
     Ok(Some(view))

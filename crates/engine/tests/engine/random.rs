@@ -147,7 +147,7 @@ impl World {
                 Command::Restart(Restart { instance, request, execution, recursive: flag })
             }
             _ => {
-                let to = flag.then(|| ResetPoint { event: self.dice.next() % 8, execution: String::new() });
+                let to = flag.then(|| ResetPoint { event: self.dice.next() % 8, ..ResetPoint::default() });
                 Command::Rewind(Rewind {
                     instance,
                     request,

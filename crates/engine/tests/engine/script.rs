@@ -223,7 +223,7 @@ impl Script {
                 let execution = words.get("execution").unwrap_or_else(|| "f".repeat(32));
                 Command::Restart(Restart { instance, request, execution, recursive: words.has("recursive") })
             }
-            "rewind" => Command::Rewind(rewinds::command(words, request)),
+            "rewind" => Command::Rewind(rewinds::prepare(&mut self.machine, words, request).0),
             "answer" => self.answer(words, line),
             "activity" => self.activity(words),
             "stuck" => self.stuck(words),

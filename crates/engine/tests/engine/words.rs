@@ -322,6 +322,7 @@ pub(crate) fn message(message: &Message) -> String {
         MessageBody::TerminateInstance(m) => format!("terminate {} recursive {}", m.instance, m.recursive),
         MessageBody::PurgeInstance(m) => format!("purge {}", m.instance),
         MessageBody::ForgetChild(m) => format!("forget child {} of {}", m.parent.task, m.parent.instance),
+        MessageBody::ForwardEvents(m) => format!("forward events of {} to {}", m.instance, m.to),
         MessageBody::RewindChild(m) => format!("rewind {} of {}", m.start.instance, m.start.parent.instance),
         MessageBody::EntityOperation(m) => format!("{} for {}", event(&m.event), m.entity),
         MessageBody::EntityReplied(m) => format!(

@@ -507,6 +507,7 @@ pub(super) const RESET: &Action = &Action {
         field("to", "Event", Input::Fixed),
         field("execution", "", Input::Hidden),
         REASON,
+        field("allow-event-loss", "Reset even if events of sub-orchestrations may be lost", Flag),
     ],
     call: |hub, form| Ok(rewind::request(hub, form, None)?.into()),
     result: "instance",

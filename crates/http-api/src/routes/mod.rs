@@ -8,6 +8,7 @@ pub(super) mod hubs;
 pub(super) mod instances;
 mod limits;
 pub(super) mod node;
+mod reset_events;
 mod rewind;
 mod search;
 #[cfg(test)]

@@ -16,11 +16,15 @@ use runtime::observe::codes;
 #[cfg(test)]
 use super::actions::Idempotency;
 use super::actions::{parse_reason, refused};
+use super::reset_events;
 use crate::App;
 use crate::extract::{IdempotencyKey, InstancePath, OptionalJson, Params};
 use crate::permits::Need;
 use crate::problem::Problem;
 use crate::route_table::{Route, declare_routes, route};
+
+const REORDERED: &str =
+    "Code that races them may take another path, and code that is not waiting yet may miss an event.";
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -46,7 +50,7 @@ async fn rewind(
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Done>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
-    let RewindQuery { all_failures, to, execution, relock, dry_run } = query;
+    let RewindQuery { all_failures, to, execution, relock, allow_event_loss, dry_run } = query;
     let relock = relock == Some(true);
     if (to.is_some() && (all_failures || relock)) || (to.is_none() && execution.is_some()) {
         return Err(Problem::new(
@@ -61,19 +65,24 @@ async fn rewind(
         reason: parse_reason(body)?.or_else(|| to.map(|event| format!("reset to event {event}"))),
         all_failures,
         relock,
-        to: to.map(|event| ResetPoint { event, execution: execution.unwrap_or_default() }),
+        to: to.map(|event| ResetPoint {
+            event,
+            execution: execution.unwrap_or_default(),
+            ..ResetPoint::default()
+        }),
     };
     let hub = app.hub(&path.hub).await?;
     if (is_dry || relock || to.is_some()) && !app.node()?.catalog().has_cluster_version(RESET_SINCE).await? {
         return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
     }
-    let preview = preview(&app, &hub, &id, &command).await?;
-    if let (Some(to), Some(preview)) = (&mut command.to, &preview)
-        && to.execution.is_empty()
-    {
-        to.execution.clone_from(&preview.execution);
+    let (preview, gaps) = prepare(&app, &hub, &id, &mut command).await?;
+    if let Some(gaps) = gaps.as_ref().filter(|_| !is_dry && allow_event_loss != Some(true)) {
+        let detail =
+            format!("resetting instance {:?} may lose events of its sub-orchestrations: {gaps}", id.as_str());
+        return Err(Problem::new(&codes::RESET_LOSES_EVENTS, detail));
     }
     let blocked = preview.as_ref().and_then(|it| it.blocked);
+    let plan = preview.filter(|_| blocked.is_none()).map(|it| plan(it, command.to.as_ref(), gaps.as_deref()));
     // A blocked request is still sent, because it may be the retry of one that succeeded.
     let reply = if is_dry {
         blocked.map_or(Reply::Unchanged, |it| Reply::Refused(it.into()))
@@ -85,11 +94,33 @@ async fn rewind(
         return Err(blocked.map_or_else(|| refused(refusal, &id), |it| explain(it, &id)));
     }
     if let Some(event) = to.filter(|_| reply == Reply::Done) {
-        let detail = format!("reset {:?} to event {event}", id.as_str());
+        let consent = if gaps.is_some() { ", allowing event loss" } else { "" };
+        let detail = format!("reset {:?} to event {event}{consent}", id.as_str());
         app.note_or_log(AdminOp::Rewind, &path.hub, &detail).await.map_err(Problem::after_change)?;
     }
-    let plan = preview.filter(|_| blocked.is_none()).map(|it| plan(it, to.is_some()));
     Ok(JsonBody(Done { schema: SCHEMA, id: id.to_string(), changed: reply == Reply::Done, plan }))
+}
+
+/// Previews the command, and completes a reset with the events of descendants. Also returns which of those are unknown.
+async fn prepare(
+    app: &App,
+    hub: &Hub,
+    id: &InstanceId,
+    command: &mut Rewind,
+) -> Result<(Option<Preview>, Option<String>), Problem> {
+    let mut planned = preview(app, hub, id, command).await?;
+    let (Some(to), Some(first)) = (&mut command.to, &mut planned) else { return Ok((planned, None)) };
+    let Some(discarded) = first.discarded.take() else {
+        // Matches no execution: without the events, the reset must not apply even if its obstacle goes away.
+        "none".clone_into(&mut to.execution);
+        return Ok((planned, None));
+    };
+    to.execution.clone_from(&first.execution);
+    let gaps = reset_events::collect(hub, *discarded, to).await?;
+    if !to.resent.is_empty() {
+        planned = preview(app, hub, id, command).await?;
+    }
+    Ok((planned, gaps))
 }
 
 /// `None` while older nodes are running.
@@ -135,7 +166,7 @@ fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
     }
 }
 
-fn plan(preview: Preview, is_reset: bool) -> RewindPlan {
+fn plan(preview: Preview, reset: Option<&ResetPoint>, gaps: Option<&str>) -> RewindPlan {
     let Preview { execution, steps, omitted, notified_parent, unlocked, relocked, only_replays, .. } =
         preview;
     let repeats =
@@ -153,9 +184,12 @@ fn plan(preview: Preview, is_reset: bool) -> RewindPlan {
             )
         }),
         repeats("entity").then(|| "Entity operations are not undone, so they take effect twice.".to_owned()),
-        (is_reset && repeats("sub-orchestration")).then(|| {
-            "Sub-orchestrations that run again are terminated, and start from their beginning without the external events that they received. To keep those, reset the sub-orchestration instead.".to_owned()
+        (reset.is_some() && repeats("sub-orchestration")).then(|| {
+            "Sub-orchestrations that run again are terminated, and start from their beginning, possibly under new ids. A terminated one drops new events.".to_owned()
         }),
+        gaps.map(|it| format!("Some events of sub-orchestrations may be lost, which requires --allow-event-loss: {it}.")),
+        preview.reordered.map(|it| format!("Event {it:?} and later ones may change places with a timer or a concurrent step. {REORDERED}")),
+        (preview.withheld > 0).then(|| format!("Events that still wait for repeated steps ({}) are kept.", preview.withheld)),
         (!unlocked.is_empty()).then(|| {
             format!("Its unfinished critical section is abandoned, which unlocks {}.", unlocked.join(", "))
         }),
@@ -181,5 +215,10 @@ fn plan(preview: Preview, is_reset: bool) -> RewindPlan {
             effect: effect.to_owned(),
         }
     });
-    RewindPlan { execution, steps: steps.collect(), warnings: warnings.into_iter().flatten().collect() }
+    let mut plan =
+        RewindPlan { execution, steps: steps.collect(), warnings: warnings.into_iter().flatten().collect() };
+    if reset.and_then(|it| it.descendants.as_deref()).is_some_and(|it| reset_events::list(it, &mut plan)) {
+        plan.warnings.push(format!("Some of them arrived after a timer, and now precede it. {REORDERED}"));
+    }
+    plan
 }

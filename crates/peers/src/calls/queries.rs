@@ -23,7 +23,7 @@ numbered!(EntitiesKind: WithState = 1, All = 2, Stuck = 3);
 struct WireQuery {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190, 260, 261"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190, 260, 261, 262"
     )]
     kind: Option<Kind>,
     /// For [`Kind::Placements`]. An older node ignores it and returns the same result.
@@ -121,6 +121,8 @@ enum Kind {
     RewindPreview(engine::partition::command::Rewind),
     #[prost(message, tag = "261")]
     Signals(engine::partition::entities::signals::SignalsScan),
+    #[prost(message, tag = "262")]
+    ReceivedEvents(engine::partition::view::Child),
     #[prost(message, tag = "101")]
     Cursors(()),
     #[prost(message, tag = "102")]
@@ -306,6 +308,7 @@ fn wire(question: &Query) -> Kind {
         Query::Recoveries => Kind::Recoveries(()),
         Query::Relations(cursor) => Kind::Relations(cursor.clone()),
         Query::RewindPreview(command) => Kind::RewindPreview(*command.clone()),
+        Query::ReceivedEvents(child) => Kind::ReceivedEvents(*child.clone()),
         Query::Signals(scan) => Kind::Signals(scan.clone()),
         Query::Cursors => Kind::Cursors(()),
         Query::Parked(after) => Kind::Parked(*after),
@@ -380,6 +383,7 @@ fn asked(wire: WireQuery) -> Read<Query> {
         Kind::Recoveries(()) => Query::Recoveries,
         Kind::Relations(cursor) => Query::Relations(cursor),
         Kind::RewindPreview(command) => Query::RewindPreview(Box::new(command)),
+        Kind::ReceivedEvents(child) => Query::ReceivedEvents(Box::new(child)),
         Kind::Signals(scan) => Query::Signals(scan),
         Kind::Cursors(()) => Query::Cursors,
         Kind::Parked(after) => Query::Parked(after),

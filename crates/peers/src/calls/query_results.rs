@@ -32,7 +32,7 @@ use super::{Malformed, Read, all};
 struct WireQueryResult {
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190, 260, 261"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 40, 50, 70, 71, 75, 100, 101, 102, 135, 120, 140, 160, 150, 190, 260, 261, 262"
     )]
     kind: Option<Kind>,
     /// With `Members`: each member's lag in entries. Older nodes omit it.
@@ -133,6 +133,8 @@ enum Kind {
     RewindPreview(engine::partition::rewind_preview::Preview),
     #[prost(message, tag = "261")]
     Signals(engine::partition::entities::signals::SignalsPage),
+    #[prost(message, tag = "262")]
+    ReceivedEvents(engine::partition::reset_descendants::Received),
     #[prost(message, tag = "101")]
     Cursors(List<Cursors>),
     #[prost(message, tag = "102")]
@@ -228,6 +230,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Recoveries(items)) => Kind::Recoveries(List { items: items.clone() }),
         Ok(QueryResult::Relations(page)) => Kind::Relations(page.clone()),
         Ok(QueryResult::RewindPreview(preview)) => Kind::RewindPreview(preview.clone()),
+        Ok(QueryResult::ReceivedEvents(events)) => Kind::ReceivedEvents(*events.clone()),
         Ok(QueryResult::Signals(page)) => Kind::Signals(page.clone()),
         Ok(QueryResult::Cursors(items)) => Kind::Cursors(List { items: items.clone() }),
         Ok(QueryResult::Parked(items)) => Kind::Parked(List { items: items.clone() }),
@@ -300,6 +303,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
         Kind::Recoveries(list) => QueryResult::Recoveries(list.items),
         Kind::Relations(page) => QueryResult::Relations(page),
         Kind::RewindPreview(preview) => QueryResult::RewindPreview(preview),
+        Kind::ReceivedEvents(events) => QueryResult::ReceivedEvents(Box::new(events)),
         Kind::Signals(page) => QueryResult::Signals(page),
         Kind::Cursors(list) => QueryResult::Cursors(list.items),
         Kind::Parked(list) => QueryResult::Parked(list.items),

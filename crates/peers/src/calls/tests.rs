@@ -260,6 +260,7 @@ fn sample_queries() -> Vec<Query> {
         Query::Services,
         Query::Relations(vec![8, 1].into()),
         Query::RewindPreview(Box::default()),
+        Query::ReceivedEvents(Box::default()),
         Query::Signals(Default::default()),
         Query::Cursors,
         Query::Parked(ParkedId { to: 1, sequence: 2 }),
@@ -408,6 +409,7 @@ fn answers() -> Vec<QueryResult> {
         QueryResult::Services(vec![Default::default()]),
         QueryResult::Relations(FactsPage { facts: vec![Default::default()], next: Some(vec![2].into()) }),
         QueryResult::RewindPreview(Default::default()),
+        QueryResult::ReceivedEvents(Box::default()),
         QueryResult::Signals(Default::default()),
         QueryResult::Cursors(vec![Cursors { sent: 2, ..Default::default() }]),
         QueryResult::Parked(vec![ParkedMessage { target: "a".to_owned(), ..Default::default() }]),
@@ -493,6 +495,7 @@ fn variant_of_query(query: &Query) -> usize {
         Query::Drills(_) => 40,
         Query::RewindPreview(_) => 41,
         Query::Signals(_) => 42,
+        Query::ReceivedEvents(_) => 43,
         Query::Services => 37,
         Query::Relations(_) => 36,
         Query::Cursors => 33,
@@ -541,6 +544,7 @@ fn variant_of_answer(answer: &QueryResult) -> usize {
         QueryResult::Drills(_) => 38,
         QueryResult::RewindPreview(_) => 39,
         QueryResult::Signals(_) => 40,
+        QueryResult::ReceivedEvents(_) => 41,
         QueryResult::Services(_) => 35,
         QueryResult::Relations(_) => 34,
         QueryResult::Cursors(_) => 31,
@@ -557,7 +561,7 @@ fn assert_no_gap(numbers: impl Iterator<Item = usize>, count: usize) {
 
 #[test]
 fn every_query_round_trips() {
-    assert_no_gap(sample_queries().iter().map(variant_of_query), 43);
+    assert_no_gap(sample_queries().iter().map(variant_of_query), 44);
     for original in sample_queries() {
         assert_eq!(decode_query(encode_query(&original)), Ok(original));
     }
@@ -565,7 +569,7 @@ fn every_query_round_trips() {
 
 #[test]
 fn every_query_result_round_trips() {
-    assert_no_gap(answers().iter().map(variant_of_answer), 41);
+    assert_no_gap(answers().iter().map(variant_of_answer), 42);
     for given in answers() {
         let read = read_answer(answer(&Ok(given.clone()))).expect("it is well formed");
         assert_eq!(format!("{:?}", read.expect("an answer")), format!("{given:?}"));

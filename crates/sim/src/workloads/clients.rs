@@ -210,7 +210,7 @@ impl Client {
             // No request id, so that a late retry does not get the first attempt's reply.
             ClientOp::Rewind => Command::Rewind(Rewind { instance, ..Rewind::default() }),
             ClientOp::Reset(event) => {
-                let to = Some(ResetPoint { event: *event, execution: String::new() });
+                let to = Some(ResetPoint { event: *event, ..ResetPoint::default() });
                 Command::Rewind(Rewind { instance, request, to, ..Rewind::default() })
             }
             ClientOp::Restart => Command::Restart(Restart {

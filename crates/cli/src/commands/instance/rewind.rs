@@ -28,6 +28,9 @@ pub(crate) struct Rewind {
     /// Continue the critical section in which the instance failed, although its entities may have changed since
     #[arg(long, conflicts_with_all = ["filter", "to"])]
     relock: bool,
+    /// Reset even if external events of sub-orchestrations cannot be delivered again
+    #[arg(long, requires = "to")]
+    allow_event_loss: bool,
 }
 
 const REWOUND: &[Column<Outcome<Done>>] = &[
@@ -48,7 +51,8 @@ const STEPS: &[Column<RewindStep>] = &[
 
 impl Rewind {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { targets: Targets { selection, reason }, all_failures, to, relock } = self;
+        let Self { targets: Targets { selection, reason }, all_failures, to, relock, allow_event_loss } =
+            self;
         if selection.is_filter() {
             let all_failures = Some(all_failures);
             let request =
@@ -56,8 +60,13 @@ impl Rewind {
             return selection.apply(request, global).await;
         }
         let (ids, reason) = (batch::ids(selection.ids)?, api::Reason { reason });
-        let mut query =
-            RewindQuery { all_failures, to, relock: relock.then_some(true), ..RewindQuery::default() };
+        let mut query = RewindQuery {
+            all_failures,
+            to,
+            relock: relock.then_some(true),
+            allow_event_loss: allow_event_loss.then_some(true),
+            ..RewindQuery::default()
+        };
         if selection.dry_run || to.is_some() {
             let [id] = ids.as_slice() else {
                 return Err(Failed::usage(

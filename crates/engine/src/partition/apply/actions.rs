@@ -14,10 +14,11 @@ use crate::event::{
 use crate::id::{EntityId, InstanceId};
 use crate::limits;
 use crate::partition::apply::entities::asking;
+use crate::partition::apply::rewind::redelivery;
 use crate::partition::apply::rewind::unfail::{Name, Role, role};
 use crate::partition::apply::{confirmation, event};
 use crate::partition::command::{
-    self, LockRoute, MessageBody, Moment, Parent, StartChild, TerminateInstance,
+    self, LockRoute, MessageBody, Moment, Parent, Redelivery, StartChild, TerminateInstance,
 };
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
@@ -68,9 +69,11 @@ pub(super) fn perform_all(
     } else {
         actions.iter().collect()
     };
+    let mut claimed = redelivery::claim(state, instance, &actions)?;
     for action in actions {
         let Some(kind) = &action.kind else { continue };
-        let mut step = Step { id: action.id, listener, lock_way, replaces_finished, addition };
+        let redelivery = claimed.remove(&action.id).map(Box::new);
+        let mut step = Step { id: action.id, listener, lock_way, replaces_finished, redelivery, addition };
         perform(state, instance, &mut step, kind)?;
     }
     Ok(outcome)
@@ -193,6 +196,7 @@ struct Step<'a> {
     listener: Listener,
     lock_way: LockRoute,
     replaces_finished: bool,
+    redelivery: Option<Box<Redelivery>>,
     addition: &'a mut Addition,
 }
 
@@ -298,7 +302,7 @@ fn create_child(
 fn start_child(
     state: &mut State,
     instance: &mut Instance,
-    step: &Step,
+    step: &mut Step,
     child: &InstanceId,
     action: &CreateSubOrchestration,
 ) -> Loaded<()> {
@@ -326,6 +330,7 @@ fn start_child(
         tags: action.tags.clone(),
         trace: action.parent_trace_context.clone(),
         replaces_finished: step.replaces_finished,
+        redelivery: step.redelivery.take(),
     };
     state.send(child, MessageBody::StartChild(message))
 }

@@ -7,6 +7,7 @@ use crate::event::{CompleteOrchestration, FailureDetails, encode};
 use crate::mutants;
 use crate::partition::apply::actions::{self, Outcome};
 use crate::partition::apply::lifecycle::{self, End};
+use crate::partition::apply::rewind::redelivery;
 use crate::partition::apply::{continue_as_new, hold, terminate};
 use crate::partition::command::{CompleteOrchestrationTurn, HOLDING_SINCE};
 use crate::partition::effect::{Refusal, Reply};
@@ -110,6 +111,7 @@ fn conclude(state: &mut State, mut instance: Instance, addition: Addition, outco
     match (outcome, terminating) {
         (Outcome::Waits, _) => {
             state.append_history(&mut instance, addition)?;
+            redelivery::after_turn(state, &mut instance)?;
             state.store(&mut instance)?;
             state.offer_turn(&instance);
             Ok(())

@@ -7,6 +7,7 @@ use crate::event::{CompleteOrchestration, EventKind, HistoryEvent};
 use crate::mutants;
 use crate::partition::apply::entities::asking;
 use crate::partition::apply::lifecycle;
+use crate::partition::apply::rewind::redelivery;
 use crate::partition::state::State;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
@@ -39,6 +40,7 @@ pub(super) fn apply(
     let carried = complete.carryover_events.into_iter().filter(is_carried);
     first.extend(carried.map(|event| (Addressee::Instance, event)));
     state.push_inbox_front(&mut instance, &first)?;
+    redelivery::finish(state, &mut instance)?;
     state.store(&mut instance)?;
     state.offer_turn(&instance);
     Ok(())

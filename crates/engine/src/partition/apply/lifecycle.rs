@@ -132,7 +132,8 @@ pub(super) fn end(
         result: output.clone(),
         failure_details: failure.clone(),
     };
-    let can_be_reset = state.cluster_version >= RESET_SINCE && instance.row.started_at.is_some();
+    let can_be_reset = state.cluster_version >= RESET_SINCE
+        && (instance.row.started_at.is_some() || instance.row.parent.is_some());
     if can_be_reset || (ending == Ending::Failed && state.cluster_version >= UNREAD_KEPT_SINCE) {
         state.unread_events(instance)?.iter().for_each(|raised| addition.push_hidden(raised));
     }

@@ -7,12 +7,13 @@ use crate::event::{EventKind, EventRaised, HistoryEvent};
 use crate::limits;
 use crate::partition::StatusName;
 use crate::partition::apply::event;
-use crate::partition::command::{RESET_SINCE, RaiseEvent};
+use crate::partition::command::{RESET_SINCE, RaiseEvent, Withheld};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
 use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
 use crate::partition::state::instances::Instance;
+use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 use crate::wire;
 
@@ -25,10 +26,51 @@ pub(super) fn apply(state: &mut State, command: &RaiseEvent) -> Loaded<Reply> {
     }
     let raised = EventRaised { name: command.name.clone(), input: command.input.clone() };
     let raised = event(state.at, EventKind::EventRaised(raised));
-    deliver(state, &mut instance, &raised)
+    deliver(state, &mut instance, &raised, Sender::Client)
 }
 
-pub(super) fn deliver(state: &mut State, instance: &mut Instance, raised: &HistoryEvent) -> Loaded<Reply> {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sender {
+    Client,
+    Orchestration,
+}
+
+/// Queues the event behind those that a reset withholds. `None` if it need not wait.
+fn withhold(
+    state: &mut State,
+    instance: &mut Instance,
+    raised: &HistoryEvent,
+    sender: Sender,
+) -> Loaded<Option<Reply>> {
+    let is_dropped = matches!(instance.status().shown(), StatusName::Completed | StatusName::Terminated);
+    if is_dropped || !instance.row.has_value(Value::Redelivery) {
+        return Ok(None);
+    }
+    let (mut record, Some(event)) = (state.redelivery(instance)?, Withheld::of(raised)) else {
+        return Ok(None);
+    };
+    // A repeated child may need a response to its event before it can finish.
+    if !record.events.iter().any(|it| sender == Sender::Client || it.name == event.name) {
+        return Ok(None);
+    }
+    record.events.push(event);
+    if prost::Message::encoded_len(&record) as u64 > limits::REWIND_BYTES_MAX {
+        return Ok((sender == Sender::Client).then_some(Reply::Refused(Refusal::InboxFull)));
+    }
+    state.set_redelivery(instance, record)?;
+    state.store(instance)?;
+    Ok(Some(Reply::Done))
+}
+
+pub(super) fn deliver(
+    state: &mut State,
+    instance: &mut Instance,
+    raised: &HistoryEvent,
+    sender: Sender,
+) -> Loaded<Reply> {
+    if let Some(reply) = withhold(state, instance, raised, sender)? {
+        return Ok(reply);
+    }
     let history = instance.row.history.unwrap_or_default().bytes();
     if !instance.is_ended() {
         state.push_inbox(instance, Addressee::Instance, raised)?;

@@ -11,6 +11,7 @@ use crate::event::{
 use crate::id::{InstanceId, LogId, PartitionId};
 use crate::partition::apply::entities::{self, asking, locking};
 use crate::partition::apply::lifecycle::{self, Reach};
+use crate::partition::apply::rewind::redelivery;
 use crate::partition::apply::{event, raise_event, rewind, start_orchestration, terminate};
 use crate::partition::command::{
     ChildEnded, Message, MessageBody, Parent, PurgeInstance, ReceiveMessages, SendEvent, StartChild,
@@ -83,6 +84,7 @@ fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
             None => Ok(()),
         },
         MessageBody::RewindChild(message) => rewind::children::receive(state, message),
+        MessageBody::ForwardEvents(message) => redelivery::forward(state, message),
         MessageBody::EntityOperation(message) => entities::receive(state, message),
         MessageBody::EntityReplied(message) => asking::receive_reply(state, message),
         MessageBody::LockEntities(message) => locking::receive_request(state, message),
@@ -95,6 +97,8 @@ fn receive(state: &mut State, body: &MessageBody) -> Loaded<()> {
 
 pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()> {
     let Ok(id) = InstanceId::parse(&message.instance) else { return Ok(()) };
+    let record =
+        message.redelivery.as_deref().map(|it| redelivery::catch_up(state, &id, it.clone())).transpose()?;
     let mut family = None;
     let mut found = state.instance(&id)?;
     if let Some(unrelated) =
@@ -130,10 +134,11 @@ pub(super) fn start_child(state: &mut State, message: &StartChild) -> Loaded<()>
         scheduled_start: None,
     };
     lifecycle::create(state, &id, birth, message.input.clone())?;
-    if let Some(family) = family
+    if (family.is_some() || record.is_some())
         && let Some(mut successor) = state.instance(&id)?
     {
-        successor.row.family = family;
+        successor.row.family = family.unwrap_or_default();
+        redelivery::begin(state, &mut successor, record.unwrap_or_default())?;
         state.store(&mut successor)?;
     }
     Ok(())
@@ -179,7 +184,7 @@ fn receive_event(state: &mut State, message: &SendEvent) -> Loaded<()> {
     }
     let mut raised = message.event.clone();
     raised.timestamp = Some(state.at.into());
-    raise_event::deliver(state, &mut instance, &raised).map(drop)
+    raise_event::deliver(state, &mut instance, &raised, raise_event::Sender::Orchestration).map(drop)
 }
 
 fn terminate_instance(state: &mut State, message: &TerminateInstance) -> Loaded<()> {

@@ -6,7 +6,7 @@ use super::{Exported, ExportedChild, ExportedInstance, ImportInstance};
 use crate::event::{EventKind, ExecutionSuspended, ScheduleTask};
 use crate::id::{EntityId, InstanceId, LogId};
 use crate::partition::apply::{event, rewind};
-use crate::partition::command::Parent;
+use crate::partition::command::{Parent, RESET_SINCE};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::feed::Lifecycle;
 use crate::partition::state::State;
@@ -109,6 +109,8 @@ fn create(state: &mut State, id: &InstanceId, exported: &ExportedInstance) -> Lo
     state.set_value(&mut instance, Value::Output, exported.output.clone())?;
     state.set_value(&mut instance, Value::CustomStatus, exported.custom_status.clone())?;
     state.set_failure(&mut instance, exported.failure.clone())?;
+    let redelivery = exported.redelivery.clone().filter(|_| state.cluster_version >= RESET_SINCE);
+    state.set_redelivery(&mut instance, redelivery.unwrap_or_default())?;
     Ok(instance)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::event::{FailureDetails, HistoryEvent, OrchestrationTraceContext, TraceContext};
-use crate::partition::command::{Moment, Parent, RequestId};
+use crate::partition::command::{Moment, Parent, Redelivery, RequestId};
 
 /// Recreates an instance, or sets the state of an entity, from an export.
 ///
@@ -93,6 +93,9 @@ pub struct ExportedInstance {
     /// Sub-orchestrations, in order of creation. Rewind and recursive purge need them.
     #[prost(message, repeated, tag = "21")]
     pub children: Vec<ExportedChild>,
+    /// Events that a reset has yet to deliver again. From cluster version 6.
+    #[prost(message, optional, tag = "22")]
+    pub(super) redelivery: Option<Redelivery>,
 }
 
 /// An event of the history or the inbox.

@@ -105,6 +105,7 @@ fn export_instance(state: &State, instance: &Instance) -> Loaded<ExportedInstanc
         activities,
         timers,
         children: children.collect(),
+        redelivery: Some(state.redelivery(instance)?).filter(|it| !it.is_empty()),
     })
 }
 

@@ -96,6 +96,7 @@ fn describe(body: MessageBody) -> (&'static str, String) {
         MessageBody::TerminateInstance(it) => ("terminate", it.instance),
         MessageBody::PurgeInstance(it) => ("purge", it.instance),
         MessageBody::ForgetChild(it) => ("child-removed", it.parent.instance),
+        MessageBody::ForwardEvents(it) => ("forward-events", it.instance),
         MessageBody::RewindChild(it) => ("rewind-child", it.start.instance),
         MessageBody::EntityOperation(it) => ("entity-operation", it.entity),
         MessageBody::EntityReplied(it) => ("entity-result", it.instance),

@@ -208,6 +208,7 @@ fn read_message(body: &MessageBody, facts: &mut Vec<Fact>) {
         | MessageBody::TerminateInstance(_)
         | MessageBody::PurgeInstance(_)
         | MessageBody::ForgetChild(_)
+        | MessageBody::ForwardEvents(_)
         | MessageBody::StartDetached(_) => {}
     }
 }

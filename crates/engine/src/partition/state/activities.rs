@@ -115,7 +115,7 @@ impl State<'_> {
             input_apart: apart,
         });
         if apart {
-            let input = ValueRow { text: action.input.clone(), failure: None };
+            let input = ValueRow { text: action.input.clone(), ..ValueRow::default() };
             self.tx.insert(keys::activity_input(number, task), &input);
         }
         self.tx.insert_kept(keys::activity(number, task), &row);

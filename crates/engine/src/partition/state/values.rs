@@ -3,6 +3,7 @@
 //! Activity inputs are in `activities`, and event data in `inbox` and `history`.
 
 use crate::event::FailureDetails;
+use crate::partition::command::Redelivery;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::{State, keys};
 use crate::rows::{Key, Loaded, Row};
@@ -14,10 +15,12 @@ pub(crate) enum Value {
     Output,
     CustomStatus,
     Failure,
+    Redelivery,
 }
 
 impl Value {
-    pub(crate) const ALL: [Self; 4] = [Self::Input, Self::Output, Self::CustomStatus, Self::Failure];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Input, Self::Output, Self::CustomStatus, Self::Failure, Self::Redelivery];
 
     pub(crate) fn number(self) -> u8 {
         match self {
@@ -25,6 +28,7 @@ impl Value {
             Self::Output => 2,
             Self::CustomStatus => 3,
             Self::Failure => 4,
+            Self::Redelivery => 5,
         }
     }
 
@@ -40,6 +44,8 @@ pub(crate) struct ValueRow {
     pub(crate) text: Option<String>,
     #[prost(message, optional, tag = "2")]
     pub(crate) failure: Option<FailureDetails>,
+    #[prost(message, optional, boxed, tag = "3")]
+    pub(crate) redelivery: Option<Box<Redelivery>>,
 }
 
 impl Row for ValueRow {}
@@ -67,7 +73,7 @@ impl State<'_> {
         value: Value,
         text: Option<String>,
     ) -> Loaded<()> {
-        let row = text.map(|text| ValueRow { text: Some(text), failure: None });
+        let row = text.map(|text| ValueRow { text: Some(text), ..ValueRow::default() });
         self.set_row(instance, value, row)
     }
 
@@ -76,8 +82,23 @@ impl State<'_> {
         instance: &mut Instance,
         failure: Option<FailureDetails>,
     ) -> Loaded<()> {
-        let row = failure.map(|failure| ValueRow { text: None, failure: Some(failure) });
+        let row = failure.map(|failure| ValueRow { failure: Some(failure), ..ValueRow::default() });
         self.set_row(instance, Value::Failure, row)
+    }
+
+    /// An empty record needs no row.
+    pub(crate) fn set_redelivery(&mut self, instance: &mut Instance, record: Redelivery) -> Loaded<()> {
+        let row = (!record.is_empty())
+            .then(|| ValueRow { redelivery: Some(Box::new(record)), ..ValueRow::default() });
+        self.set_row(instance, Value::Redelivery, row)
+    }
+
+    pub(crate) fn redelivery(&self, instance: &Instance) -> Loaded<Redelivery> {
+        if !instance.row.has_value(Value::Redelivery) {
+            return Ok(Redelivery::default());
+        }
+        let row = self.tx.get::<ValueRow>(&instance.row.value_key(Value::Redelivery))?;
+        Ok(row.and_then(|row| row.redelivery).map(|it| *it).unwrap_or_default())
     }
 
     fn set_row(&mut self, instance: &mut Instance, value: Value, row: Option<ValueRow>) -> Loaded<()> {

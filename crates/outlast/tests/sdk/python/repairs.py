@@ -103,6 +103,23 @@ def shipment(ctx, _):
     return [label, len(note), (yield packing)]
 
 
+def review(ctx, name):
+    check, verdict = ctx.call_activity(step, input=name), ctx.wait_for_external_event("verdict")
+    if (yield task.when_any([check, verdict])) is verdict:
+        return "unchecked"
+    ctx.set_custom_status("checked")
+    return len((yield verdict))
+
+
+def board(ctx, _):
+    return (yield task.when_all([ctx.call_sub_orchestrator(review, input=name) for name in ("law", "tax")]))
+
+
+def merger(ctx, _):
+    attempt = yield ctx.call_activity(step, input="merger")
+    return (yield ctx.call_sub_orchestrator(board, input=attempt, instance_id=f"board-{attempt // 2}"))
+
+
 def clock(ctx, _):
     ctx.set_state(ctx.get_state(int, 0) + 1)
     ctx.signal_entity(ctx.entity_id, "tick", signal_time=datetime.now(UTC) + timedelta(days=1))
@@ -144,6 +161,28 @@ def a_running_instance_is_reset():
     assert "OL-2161" in run("instance raise shipment note", code=1)
 
 
+def descendants_get_their_events_again_after_the_same_steps():
+    start(merger, "merger")
+    eventually("the reviews", lambda: (runs["law"], runs["tax"]), (1, 1))
+    for id, verdict in (("board-0:0001", LARGE), ("board-0:0002", "yes")):
+        reaches(id, "checked")
+        hub.raise_orchestration_event(id, "verdict", data=verdict)
+    assert ended("merger") == [len(LARGE), 3]
+    reset = "instance rewind merger --to 1 --yes"
+    # First under new ids, then under the same ones.
+    for attempt in (2, 3):
+        steps = run(reset)["instances"][0]["plan"]["steps"]
+        assert [it["name"] for it in steps if it["effect"] == "delivered again"] == ["verdict"] * 2, steps
+        assert (ended("merger"), runs["law"]) == ([len(LARGE), 3], attempt)
+    run("instance purge board-1:0002 --yes")
+    assert "OL-2162" in run(reset, code=1)
+    run(f"{reset} --allow-event-loss")
+    eventually("the reviews", lambda: runs["tax"], 4)
+    reaches("board-2:0002", "checked")
+    hub.raise_orchestration_event("board-2:0002", "verdict", data="no")
+    assert ended("merger") == [len(LARGE), 2]
+
+
 def bulk_actions_go_through_roots():
     for verb in ("restart", "rewind"):
         broken.add(verb)
@@ -175,7 +214,7 @@ def an_entity_is_stopped():
 
 def main():
     with worker.TaskHubGrpcWorker(host_address=GRPC) as running:
-        for it in (order, transfer, payment, tree, shipment):
+        for it in (order, transfer, payment, tree, shipment, review, board, merger):
             running.add_orchestrator(it)
         for it in (step, slow):
             running.add_activity(it)
@@ -183,6 +222,7 @@ def main():
             running.add_entity(it)
         running.start()
         a_running_instance_is_reset()
+        descendants_get_their_events_again_after_the_same_steps()
         bulk_actions_go_through_roots()
         an_entity_is_stopped()
         a_bad_release_repeats_and_loses_nothing()

@@ -373,4 +373,9 @@ super::codes! { REQUEST_CODES
         "The event was not stored. SDK calls still succeed, and the HTTP API returns `changed: false`."
         "Check it with `outlast instance show ID`. Restart, rewind or reset it, then raise the event again."
     }
+    Error RESET_LOSES_EVENTS "OL-2162" "reset may lose external events of sub-orchestrations" {
+        "A sub-orchestration that would start again was purged or replaced, has continued as new, or exceeds the limits of a reset. Any events that it received cannot be delivered again."
+        "Nothing was changed."
+        "Reset to a later event, or pass `--allow-event-loss` (`allow_event_loss=true`) and raise the missing events again."
+    }
 }

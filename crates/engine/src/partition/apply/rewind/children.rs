@@ -2,11 +2,12 @@
 
 use super::causes::stems_from_non_determinism;
 use super::plan::Plan;
-use super::rewind;
+use super::{redelivery, rewind};
 use crate::id::InstanceId;
 use crate::partition::apply::{lifecycle, receive_messages, terminate};
 use crate::partition::command::{
-    ChildRewind, MessageBody, Parent, ResetPoint, Rewind, RewindChild, StartChild, TerminateInstance,
+    ChildRewind, MessageBody, Parent, Redelivery, ResetPoint, Rewind, RewindChild, StartChild,
+    TerminateInstance,
 };
 use crate::partition::effect::Reply;
 use crate::partition::state::State;
@@ -48,6 +49,7 @@ pub(super) fn relink(
                 trace: created.parent_trace_context.clone(),
                 // A rewind must not remove an instance that has taken the id since.
                 replaces_finished: false,
+                redelivery: None,
             };
 
             let message =
@@ -91,12 +93,12 @@ pub(in super::super) fn receive(state: &mut State, message: &RewindChild) -> Loa
             return receive_messages::start_child(state, start);
         }
         Status::Terminated(_) if mode == ChildRewind::Resume => {
-            let end = ResetPoint {
-                event: child.row.history.unwrap_or_default().events(),
-                execution: String::new(),
-            };
+            let end =
+                ResetPoint { event: child.row.history.unwrap_or_default().events(), ..ResetPoint::default() };
             if child.row.started_at.is_none() {
-                return receive_messages::start_child(state, start);
+                let events = redelivery::all_events(state, &child)?;
+                let redelivery = Some(Box::new(Redelivery { events, ..state.redelivery(&child)? }));
+                return receive_messages::start_child(state, &StartChild { redelivery, ..start.clone() });
             }
             if rewind(state, &child, &Rewind { to: Some(end), ..command })? == Reply::Done {
                 return Ok(());

@@ -6,9 +6,11 @@
 
 mod causes;
 pub(super) mod children;
+pub mod descendants;
 mod final_timers;
 mod plan;
 pub mod preview;
+pub(super) mod redelivery;
 mod reset;
 mod retries;
 mod section;
@@ -71,6 +73,12 @@ fn rewind(state: &mut State, old: &Instance, command: &Rewind) -> Loaded<Reply> 
         let event = rebind(&instance, event);
         state.push_inbox(&mut instance, addressee, &event)?;
     }
+    let mut record = state.redelivery(old)?;
+    record.events = plan.withheld.followed_by(record.events);
+    if let Some(descendants) = command.to.as_ref().and_then(|to| to.descendants.as_ref()) {
+        record.children.clone_from(&descendants.children);
+    }
+    redelivery::begin(state, &mut instance, record)?;
     state.append_feed_event(Lifecycle::Rewound, &instance, reason.unwrap_or(""))?;
     state.store(&mut instance)?;
     state.changed(&instance);

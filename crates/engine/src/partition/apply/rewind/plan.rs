@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::causes::is_non_deterministic;
 use super::preview::{Blocked, Fate, Obstacle};
+use super::redelivery::Arrivals;
 use super::reset::{self, Point};
 use super::section::{self, Unfinished};
 use super::unfail::{History, Passed, Role, holds_locks, role, unfail};
@@ -26,6 +27,12 @@ pub(super) struct Plan {
     pub(super) history: History,
     /// Events to deliver, in their original order.
     pub(super) inbox: Vec<HistoryEvent>,
+    /// External events that wait for repeated steps.
+    pub(super) withheld: Arrivals,
+    /// The name of the first event that may change places with a timer or another step's result.
+    pub(super) reordered: Option<String>,
+    /// The position from which a reset discards.
+    pub(super) cut: usize,
     /// The first turn delivers `inbox`. Otherwise it has no event, and repeats the last turn of `history`.
     pub(super) begins_new_turn: bool,
     /// Activities and timers in `history` that have no result.
@@ -58,7 +65,7 @@ impl Plan {
                 return Ok(Err(Obstacle::OtherExecution.into()));
             }
             let point = usize::try_from(to.event.wrapping_sub(1)).unwrap_or(usize::MAX);
-            return Ok(reset::plan(instance, history, inbox, &children, Point::Chosen(point)));
+            return Ok(reset::plan(instance, history, inbox, &children, Point::Chosen(point, &to.resent)));
         }
         let passed = if command.all_failures { Passed::All } else { Passed::IfTheCause };
         let passed = if state.cluster_version >= CAUTIOUS_SINCE { passed } else { Passed::IfSuspected };

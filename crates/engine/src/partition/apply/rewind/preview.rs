@@ -1,5 +1,6 @@
 //! Describes what a rewind or reset would do. The types are also their encoding between nodes.
 
+use super::descendants::{Received, discarded};
 use super::plan::Plan;
 use crate::event::{EventKind, HistoryEvent};
 use crate::id::LogId;
@@ -9,7 +10,8 @@ use crate::partition::state::State;
 use crate::rows::{Needs, WorkingSet};
 use crate::time::Timestamp;
 
-const STEPS_MAX: usize = 500;
+/// Steps that a preview lists.
+pub const STEPS_MAX: usize = 500;
 
 /// The effects of a [`Rewind`] on the current state.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -38,6 +40,15 @@ pub struct Preview {
     /// Entities that would be locked again.
     #[prost(string, repeated, tag = "8")]
     pub relocked: Vec<String>,
+    /// The children that a reset discards.
+    #[prost(message, optional, boxed, tag = "9")]
+    pub discarded: Option<Box<Received>>,
+    /// The name of the first event that may change places with a timer or another step's result.
+    #[prost(string, optional, tag = "10")]
+    pub reordered: Option<String>,
+    /// Events that an earlier reset still withholds.
+    #[prost(uint64, tag = "11")]
+    pub withheld: u64,
 }
 
 /// An affected step or external event.
@@ -166,9 +177,15 @@ pub fn preview(rows: &WorkingSet, command: &Rewind) -> Result<Preview, Needs> {
             target: target.cloned(),
         }
     });
+    let mut record = state.redelivery(&instance)?;
+    let withheld = std::mem::take(&mut record.events).len() as u64;
+    let discarded = command.to.as_ref().map(|_| discarded(&state, &instance, &history, plan.cut, record));
     let row = &instance.row;
     Ok(Preview {
         blocked: None,
+        discarded: discarded.transpose()?.map(Box::new),
+        reordered: plan.reordered,
+        withheld,
         execution: row.execution.as_str().to_owned(),
         steps: steps.collect(),
         omitted,

@@ -1,7 +1,7 @@
 //! Plans a reset: the history is cut before an event, and replay schedules the discarded steps again.
 //!
 //! Steps before the cut keep their results, even those that arrived later. These results and all later external events
-//! are delivered again in their original order.
+//! are delivered again in their original order; see `redelivery` for when.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +9,7 @@ use super::causes::stems_from_non_determinism;
 use super::final_timers::FinalTimers;
 use super::plan::Plan;
 use super::preview::{Blocked, Fate, Obstacle};
+use super::redelivery::{Arrivals, event_key};
 use super::unfail::{History, Name, Reading, Role, failure, is_action, read, role};
 use crate::event::{EventKind, HistoryEvent};
 use crate::id::EntityId;
@@ -21,8 +22,9 @@ use crate::partition::state::status::Status;
 
 /// The position in the history from which events are discarded.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Point {
-    Chosen(usize),
+pub(super) enum Point<'a> {
+    /// With the keys of the events that discarded descendants sent.
+    Chosen(usize, &'a [u64]),
     /// May be inside a critical section.
     FailedTurn(usize),
 }
@@ -34,7 +36,7 @@ pub(super) fn plan(
     children: &[ChildRow],
     from: Point,
 ) -> Result<Plan, Blocked> {
-    let (Point::Chosen(point) | Point::FailedTurn(point)) = from;
+    let (Point::Chosen(point, _) | Point::FailedTurn(point)) = from;
     let recorded = events.len();
     events.extend(inbox.into_iter().map(|event| (Audience::All, event)));
     let reading = read(&events, children, FinalTimers::default(), RESET_SINCE);
@@ -44,7 +46,7 @@ pub(super) fn plan(
     let point =
         reading.steps.iter().find(|step| step.answered == Some(point)).map_or(point, |step| step.asked);
     if let Err(blocked) = check_point(&events, recorded, &reading, point)
-        && (matches!(from, Point::Chosen(_)) || blocked.obstacle() != Obstacle::CriticalSection)
+        && (matches!(from, Point::Chosen(..)) || blocked.obstacle() != Obstacle::CriticalSection)
     {
         return Err(blocked);
     }
@@ -56,36 +58,17 @@ pub(super) fn plan(
     let mut plan = Plan {
         child_mode: if was_terminated { ChildRewind::Resume } else { ChildRewind::Await },
         first_discarded_child: reading.steps.iter().filter(|it| it.asked >= cut).find_map(|it| it.child),
+        cut,
         ..Plan::default()
     };
-    let (mut results, mut never_created) = (BTreeSet::new(), BTreeSet::new());
-    for step in reading.steps.iter().filter(|step| step.asked < cut) {
-        let Some((_, request)) = events.get(step.asked) else { continue };
-        let failed = step.answered.and_then(|at| failure(&events.get(at)?.1));
-        match (step.answered, step.child, role(request)) {
-            (Some(at), Some(child), _) if at >= cut && stems_from_non_determinism(failed) => {
-                plan.await_child(child, &events, step.asked);
-            }
-            (Some(at), ..) => {
-                results.insert(at);
-                plan.fates.extend(failed.map(|_| (step.asked, Fate::StaysFailed)));
-            }
-            (None, Some(child), _) => plan.await_child(child, &events, step.asked),
-            (None, None, Role::Request(Name::Child(_))) => {
-                never_created.insert(step.asked);
-            }
-            (None, None, role) => {
-                let was_abandoned = instance.is_ended() && matches!(role, Role::Request(Name::Activity(_)));
-                plan.fates.insert(step.asked, if was_abandoned { Fate::RunsAgain } else { Fate::Continues });
-                plan.open.push(request.clone());
-            }
-        }
-    }
-    let echoes = echoes(&events, cut, instance.id.as_str());
+    let (results, mut never_created) = keep_steps(&mut plan, instance, &events, &reading);
+    let mut skipped = echoes(&events, cut, instance.id.as_str(), from);
+    skipped.append(&mut never_created);
+    withhold(&mut plan, &events, &reading, &skipped);
     for (at, (audience, event)) in events.into_iter().enumerate() {
         match &event.kind {
             Some(EventKind::ExecutionCompleted(_) | EventKind::ExecutionTerminated(_)) => {}
-            _ if never_created.contains(&at) || echoes.contains(&at) => {}
+            _ if skipped.contains(&at) || plan.withheld.events.contains_key(&at) => {}
             _ if at < cut || audience == Audience::People => plan.keep(at, (audience, event)),
             Some(EventKind::EventRaised(_)) if !mutants::active(mutants::RESET_DROPS_EVENTS) => {
                 plan.deliver(at, event)
@@ -99,16 +82,69 @@ pub(super) fn plan(
     Ok(plan)
 }
 
-/// The positions of events that discarded steps sent to their own instance, and will send again.
-fn echoes(events: &History, cut: usize, instance: &str) -> BTreeSet<usize> {
+/// Plans the steps before the cut. Returns the positions of their results, and of children that were never created.
+fn keep_steps(
+    plan: &mut Plan,
+    instance: &Instance,
+    events: &History,
+    reading: &Reading,
+) -> (BTreeSet<usize>, BTreeSet<usize>) {
+    let cut = plan.cut;
+    let (mut results, mut never_created) = (BTreeSet::new(), BTreeSet::new());
+    for step in reading.steps.iter().filter(|step| step.asked < cut) {
+        let Some((_, request)) = events.get(step.asked) else { continue };
+        let failed = step.answered.and_then(|at| failure(&events.get(at)?.1));
+        match (step.answered, step.child, role(request)) {
+            (Some(at), Some(child), _) if at >= cut && stems_from_non_determinism(failed) => {
+                plan.await_child(child, events, step.asked);
+            }
+            (Some(at), ..) => {
+                results.insert(at);
+                plan.fates.extend(failed.map(|_| (step.asked, Fate::StaysFailed)));
+            }
+            (None, Some(child), _) => plan.await_child(child, events, step.asked),
+            (None, None, Role::Request(Name::Child(_))) => {
+                never_created.insert(step.asked);
+            }
+            (None, None, role) => {
+                let was_abandoned = instance.is_ended() && matches!(role, Role::Request(Name::Activity(_)));
+                plan.fates.insert(step.asked, if was_abandoned { Fate::RunsAgain } else { Fate::Continues });
+                plan.open.push(request.clone());
+            }
+        }
+    }
+    (results, never_created)
+}
+
+/// Selects the events that wait for repeated steps. Those before a kept result do not, or it would overtake them.
+fn withhold(plan: &mut Plan, events: &History, reading: &Reading, skipped: &BTreeSet<usize>) {
+    let mut arrivals = Arrivals::find(events, reading, plan.cut, skipped);
+    let kept = || reading.steps.iter().filter(|step| step.asked < plan.cut);
+    let last_result = kept().filter_map(|step| step.answered).max().unwrap_or(0);
+    let has_open = kept().any(|step| step.answered.is_none());
+    let waiting = || arrivals.events.iter().filter(|(_, it)| !it.after.is_empty()).map(|(at, _)| *at);
+    let beside_kept = waiting().find(|at| has_open || *at < last_result);
+    let after_timer = arrivals.events.iter().find(|(_, it)| it.follows_timer).map(|(at, _)| *at);
+    let first = waiting().find(|at| *at > last_result).unwrap_or(usize::MAX);
+    let reordered = beside_kept.into_iter().chain(after_timer).min();
+    plan.reordered = reordered.and_then(|at| arrivals.events.get(&at)).map(|it| it.name.clone());
+    arrivals.events.retain(|at, _| *at >= first && !mutants::active(mutants::RESET_DROPS_EVENTS));
+    plan.fates.extend(arrivals.events.keys().map(|at| (*at, Fate::Delivered)));
+    plan.withheld = arrivals;
+}
+
+/// The positions of events that discarded steps and descendants sent to the instance, and will send again.
+fn echoes(events: &History, cut: usize, instance: &str, from: Point) -> BTreeSet<usize> {
     let (mut sent, mut found) = (BTreeMap::new(), BTreeSet::new());
+    if let Point::Chosen(_, resent) = from {
+        resent.iter().for_each(|key| *sent.entry(*key).or_insert(0_usize) += 1);
+    }
     for (at, (_, event)) in events.iter().enumerate().skip(cut) {
-        if let Some(EventKind::EventSent(it)) = &event.kind
-            && it.instance_id == instance
-        {
-            *sent.entry((&it.name, &it.input)).or_insert(0_usize) += 1;
+        if let Some(EventKind::EventSent(it)) = &event.kind {
+            *sent.entry(event_key(&it.instance_id, &it.name, it.input.as_deref())).or_insert(0) += 1;
         } else if let Some(EventKind::EventRaised(it)) = &event.kind
-            && let Some(count) = sent.get_mut(&(&it.name, &it.input)).filter(|count| **count > 0)
+            && let Some(count) = sent.get_mut(&event_key(instance, &it.name, it.input.as_deref()))
+            && *count > 0
         {
             *count -= 1;
             found.insert(at);

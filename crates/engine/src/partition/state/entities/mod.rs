@@ -174,7 +174,7 @@ impl State<'_> {
         let bytes = state.as_deref().map(payload::text_bytes);
         let had_state = std::mem::replace(&mut entity.row.state_bytes, bytes).is_some();
         match state {
-            Some(state) => self.tx.put(key, &ValueRow { text: Some(state), failure: None }),
+            Some(state) => self.tx.put(key, &ValueRow { text: Some(state), ..ValueRow::default() }),
             None if had_state => self.tx.remove(key),
             None => Ok(()),
         }
