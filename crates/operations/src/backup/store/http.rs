@@ -1,23 +1,26 @@
 //! The HTTP client of `object_store`, on hyper and rustls.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use platform::Clock;
+use platform::real::RealClock;
 use runtime::observe::log::with_causes;
 use runtime::retry::Throttle;
 
 use super::connector::Connector;
 use super::errors;
+use super::hedge::Hedger;
 use super::options::Options;
 
 /// Far above the largest object that Outlast writes.
@@ -27,10 +30,15 @@ const IDLE_CONNECTIONS_MAX: usize = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 const USER_AGENT: &str = concat!("outlast/", env!("CARGO_PKG_VERSION"));
 
+type Pool = Client<HttpsConnector<Connector>, Full<Bytes>>;
+
 /// Sends each request with one deadline for connecting, sending and reading the whole response.
 #[derive(Clone)]
 pub(super) struct Transport {
-    connections: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    pool: Arc<Mutex<Pool>>,
+    builder: Builder,
+    hedger: Arc<Hedger>,
+    clock: Arc<dyn Clock>,
     connector: Connector,
     user_agent: HeaderValue,
     secrets: Arc<[String]>,
@@ -51,13 +59,16 @@ impl Transport {
         let idle_max = options.parse("POOL_MAX_IDLE_PER_HOST", "a number", |it| it.parse().ok())?;
         let user_agent =
             options.parse("USER_AGENT", "printable text", |it| HeaderValue::from_str(it).ok())?;
-        let connections = Client::builder(TokioExecutor::new())
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(options.duration("POOL_IDLE_TIMEOUT")?.unwrap_or(IDLE_TIMEOUT))
-            .pool_max_idle_per_host(idle_max.unwrap_or(IDLE_CONNECTIONS_MAX))
-            .build(connector.with_tls());
+            .pool_max_idle_per_host(idle_max.unwrap_or(IDLE_CONNECTIONS_MAX));
         Ok(Self {
-            connections,
+            pool: Arc::new(Mutex::new(builder.build(connector.with_tls()))),
+            builder,
+            hedger: Arc::new(Hedger::new()),
+            clock: Arc::new(RealClock::new()),
             connector,
             user_agent: user_agent.unwrap_or(HeaderValue::from_static(USER_AGENT)),
             secrets: options.secrets().into(),
@@ -66,7 +77,25 @@ impl Transport {
         })
     }
 
-    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    fn pool(&self) -> MutexGuard<'_, Pool> {
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Repeats a late request on a new connection. If that one answers first, the idle ones may be dead too.
+    async fn hedge(&self, request: HttpRequest) -> Option<HttpResponse> {
+        let pool: Pool = self.builder.build(self.connector.with_tls());
+        let response = self.exchange(&pool, request).await.ok()?;
+        let status = response.status();
+        // Any other failure may be caused by the first request, which can still succeed.
+        let exists = status == StatusCode::PRECONDITION_FAILED
+            || response.headers().get("x-ms-error-code").is_some_and(|it| it == "BlobAlreadyExists");
+        (status.is_success() || exists || status == StatusCode::NOT_FOUND).then(|| {
+            *self.pool() = pool;
+            response
+        })
+    }
+
+    async fn exchange(&self, pool: &Pool, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let resumed = self.throttle.wait(self.timeout).await;
         resumed.map_err(|why| HttpError::new_boxed(HttpErrorKind::Connect, why.into()))?;
         let (mut head, body) = request.into_parts();
@@ -76,7 +105,8 @@ impl Transport {
         }
         let mut secrets = errors::secrets_of(&head);
         let request = http::Request::from_parts(head, Full::new(body.collect().await?.to_bytes()));
-        let response = self.connections.request(request).await.map_err(|error| {
+        let sent_at = self.clock.monotonic();
+        let response = pool.request(request).await.map_err(|error| {
             let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
             HttpError::new_boxed(kind, with_causes(&error).into())
         })?;
@@ -85,6 +115,7 @@ impl Transport {
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         let mut body =
             body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?.to_bytes();
+        self.hedger.record(self.clock.monotonic().saturating_sub(sent_at));
         if !head.status.is_success() {
             // `object_store` puts the body into its errors and logs. Azure names the error of a HEAD in a header.
             let code = head.headers.get("x-ms-error-code").filter(|_| body.is_empty());
@@ -112,6 +143,12 @@ impl HttpService for Transport {
                 format!("no response within {:?}", self.timeout).into(),
             )
         };
-        tokio::time::timeout(self.timeout, self.exchange(request)).await.map_err(late)?
+        let (pool, bytes) = (self.pool().clone(), request.body().content_length());
+        let first = tokio::time::timeout(self.timeout, self.exchange(&pool, request.clone()));
+        tokio::select! {
+            biased;
+            response = first => response.map_err(late)?,
+            response = self.hedger.repeat(bytes, || self.hedge(request.clone())) => Ok(response),
+        }
     }
 }

@@ -11,6 +11,7 @@ mod encryption;
 mod encryption_tests;
 mod errors;
 mod files;
+mod hedge;
 mod http;
 mod keys;
 mod limiter;
