@@ -13,6 +13,9 @@ use engine::catalog::backup::BACKUP_SINCE;
 use super::{Heartbeat, Loss, Record, State};
 use crate::{Bucket, Error, mutants};
 
+/// Pruning keeps this many records, which is about ten switchovers.
+const RECORDS_KEPT: u64 = 50;
+
 /// Access to the link of one hub name.
 #[derive(Debug, Clone)]
 pub struct LinkStore {
@@ -48,7 +51,7 @@ impl LinkStore {
         }
     }
 
-    /// The error for a store without a record that a cluster has seen. Records are never deleted, so it is another store.
+    /// The error for a store without a record that a cluster has seen. It was not pruned, so it is another store.
     pub fn not_found(&self) -> Error {
         let hub = &self.hub;
         Error::Unavailable(format!(
@@ -60,22 +63,58 @@ impl LinkStore {
     /// The newest record, by a listing.
     pub async fn newest(&self) -> Result<Option<Record>, Error> {
         match self.bucket.list_indexes(&self.path("records")).await?.into_keys().next_back() {
-            Some(number) => self.read_on(number).await.map(Some),
+            Some(number) => self.read_from(number).await?.ok_or_else(|| self.not_found()).map(Some),
             None => Ok(None),
         }
     }
 
     /// Reads from a known record to the newest one, or to the end of its link.
     ///
-    /// The known record must still exist. Otherwise an unmounted directory would seem to confirm it.
+    /// The known record must still exist, unless it was pruned. Otherwise an empty store would seem to confirm it.
     pub async fn read_on(&self, known: u64) -> Result<Record, Error> {
+        match self.read_from(known).await? {
+            Some(record) => Ok(record),
+            None => self.newest_if_expired(known).await?.ok_or_else(|| self.not_found()),
+        }
+    }
+
+    /// Whether a record follows this one. It takes one request, and `false` confirms nothing.
+    pub async fn has_successor(&self, known: u64) -> Result<bool, Error> {
+        self.bucket.store.exists(&self.record_path(known + 1)).await
+    }
+
+    /// The newest record, if pruning may have deleted the one with this number.
+    async fn newest_if_expired(&self, number: u64) -> Result<Option<Record>, Error> {
+        Ok(self.newest().await?.filter(|it| it.number >= number + RECORDS_KEPT))
+    }
+
+    /// Deletes old records, and the loss reports of receipts that `newest` no longer has.
+    pub async fn prune(&self, newest: &Record) -> Result<(), Error> {
+        let last = newest.number.saturating_sub(RECORDS_KEPT);
+        if last == 0 {
+            return Ok(());
+        }
+        for folder in ["records", "losses"] {
+            let numbers = self.bucket.list_indexes(&self.path(folder)).await?.into_keys();
+            // One by one and oldest first: a record without a successor counts as the newest.
+            for number in numbers {
+                let is_needed = folder == "losses" && newest.transfers.iter().any(|it| it.id == number);
+                if number <= last && !is_needed {
+                    self.bucket.store.delete(&self.path(&format!("{folder}/{number:020}"))).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_from(&self, known: u64) -> Result<Option<Record>, Error> {
         let mut next = self.record(known + 1).await?;
-        let mut record = self.record(known).await?.ok_or_else(|| self.not_found())?;
+        let Some(mut record) = self.record(known).await? else { return Ok(None) };
         while let Some(newer) = next.filter(|_| record.state() != State::Ended) {
             next = self.record(newer.number + 1).await?;
             record = newer;
         }
-        Ok(record)
+        Ok(Some(record))
     }
 
     /// Writes a record unless its number is taken. Returns whether the store now holds this one.
@@ -84,9 +123,17 @@ impl LinkStore {
         if mutants::active("link-record-overwritten") {
             return self.bucket.put(&path, record).await.map(|()| true);
         }
-        // A put that the client retried may have collided with itself.
-        Ok(self.bucket.create(&path, record).await?
-            || self.record(record.number).await?.as_ref() == Some(record))
+        // A standby repeats this record without reading first, and must not bring a pruned number back.
+        if record.state() == State::Joining && self.newest_if_expired(record.number).await?.is_some() {
+            return Ok(false);
+        }
+        if self.bucket.create(&path, record).await? {
+            return Ok(true);
+        }
+        // A put that the client repeated may have collided with itself.
+        let undecided =
+            || Error::Unavailable(format!("it reports that {path} exists, but does not return it"));
+        Ok(self.record(record.number).await?.ok_or_else(undecided)? == *record)
     }
 
     /// Makes the owner look for this link.
