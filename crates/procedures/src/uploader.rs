@@ -79,7 +79,7 @@ pub struct Uploader<'a, H> {
 }
 
 impl<'a, H: Host> Uploader<'a, H> {
-    /// The caller runs a round every `interval`. All leaders of a partition must use the same `segment_bytes`.
+    /// The caller runs a round at least every `interval`. All leaders of a partition must use the same `segment_bytes`.
     pub fn new(
         host: &'a H,
         (partition, generation): (PartitionId, u64),

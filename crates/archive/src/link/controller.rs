@@ -15,8 +15,6 @@ use super::{
 };
 use crate::{Error, mutants};
 
-const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
-
 /// Why a round did not finish.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
@@ -62,7 +60,8 @@ pub trait Host: Send + Sync {
     /// Commits an operation in every partition.
     async fn maintain(&self, operation: Operation) -> Result<(), Failure>;
     /// Checks that the hub can be switched over, stops queueing, and waits until no write is queued.
-    async fn prepare_switchover(&self, record: &Record) -> Result<(), Failure>;
+    /// Returns whether it has passed over unreachable nodes.
+    async fn prepare_switchover(&self, record: &Record) -> Result<bool, Failure>;
     /// Commits a barrier in every partition. Returns their indexes once they are archived.
     async fn archive_all(&self, within: Duration) -> Result<Vec<u64>, Failure>;
     /// Archives the frozen hub's tail, and lists the client requests after the transfer's cut.
@@ -83,7 +82,7 @@ pub trait Host: Send + Sync {
 pub struct Controller {
     /// The current request, and the monotonic time at which this controller first read it.
     request: (u64, Duration),
-    last_heartbeat: Option<Duration>,
+    last_heartbeat: Option<(Duration, Heartbeat)>,
 }
 
 type Proposal = Result<Option<Record>, Failure>;
@@ -104,6 +103,17 @@ impl Controller {
         if record != *known {
             host.observe(&record).await?;
         }
+        self.act(host, store, record).await
+    }
+
+    /// A round without the read. A stale record is harmless, as it is for a deposed leader.
+    pub async fn act(
+        &mut self,
+        host: &dyn Host,
+        store: &LinkStore,
+        record: Record,
+    ) -> Result<Record, Failure> {
+        let me = host.member().cluster;
         if self.request.0 != record.request.id {
             self.request = (record.request.id, host.monotonic());
         }
@@ -147,9 +157,14 @@ impl Controller {
         beat: &Heartbeat,
     ) -> Result<(), Error> {
         let now = host.monotonic();
-        if self.last_heartbeat.is_none_or(|last| now >= last + HEARTBEAT_EVERY) {
+        let is_due = self.last_heartbeat.as_ref().is_none_or(|(at, last)| {
+            let is_idle = beat.through.is_some()
+                && Heartbeat { at: last.at, through: last.through, ..beat.clone() } == *last;
+            now >= *at + if is_idle { Heartbeat::IDLE_EVERY } else { Heartbeat::EVERY }
+        });
+        if is_due {
             store.put_heartbeat(&host.member().cluster, beat).await?;
-            self.last_heartbeat = Some(now);
+            self.last_heartbeat = Some((now, beat.clone()));
         }
         Ok(())
     }
@@ -232,23 +247,25 @@ impl Controller {
             });
         }
         // Tables of the old owner's archive would be discarded as soon as the new one is restorable.
-        let cut = if record.founding().is_some() { None } else { host.follow(record, false).await? };
+        let followed = if record.founding().is_some() { Ok(None) } else { host.follow(record, false).await };
+        let cut = followed.as_ref().ok().cloned().flatten();
         let heartbeat = Heartbeat {
             at: host.now().into(),
             archive: record.archive.clone(),
             through: cut.as_ref().map(|cut| cut.complete_through().into()),
             indexes: cut.map(|cut| cut.indexes).unwrap_or_default(),
-            archived: Vec::new(),
+            problem: followed.as_ref().err().map(ToString::to_string).unwrap_or_default(),
+            ..Heartbeat::default()
         };
         self.send_heartbeat(host, store, &heartbeat).await?;
-        Ok(None)
+        followed.map(|_| None)
     }
 }
 
 /// The owner's part of a switchover.
 async fn freeze(host: &dyn Host, record: &Record) -> Result<Record, Failure> {
-    host.prepare_switchover(record).await?;
     let mut frozen = record.next(State::Frozen);
+    frozen.request.ignore_unreachable = host.prepare_switchover(record).await?;
     frozen.request.frozen_at = Some(host.now().into());
     if !mutants::active("switchover-without-freeze") {
         host.maintain(Operation::Freeze(freeze_reason(record.request.id))).await?;

@@ -1,8 +1,11 @@
 //! The objects of a link other than its records. Field numbers are never reused.
 
-use engine::partition::command::Moment;
+use std::time::Duration;
 
-/// What a cluster reports every second. It serves to measure lag, and never decides ownership.
+use engine::partition::command::Moment;
+use engine::time::Timestamp;
+
+/// What a cluster reports regularly. It serves to measure lag, and never decides ownership.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Heartbeat {
     /// Taken before the indexes were read.
@@ -20,6 +23,26 @@ pub struct Heartbeat {
     /// Standby only: it has every write up to this time.
     #[prost(message, optional, tag = "5")]
     pub through: Option<Moment>,
+    /// Owner only, by partition: the entries up to `archived` contain every write up to this time.
+    #[prost(message, repeated, tag = "6")]
+    pub archived_through: Vec<Moment>,
+    /// Standby only: the error code and the reason if it cannot follow the archive.
+    #[prost(string, tag = "7")]
+    pub problem: String,
+}
+
+impl Heartbeat {
+    /// The pause between two heartbeats.
+    pub const EVERY: Duration = Duration::from_secs(1);
+    /// The pause of a standby that has nothing new to report.
+    pub const IDLE_EVERY: Duration = Duration::from_secs(5);
+
+    /// By an owner's heartbeat: the time up to which a table that has reached `index` has every write.
+    pub fn confirms(&self, partition: usize, index: u64) -> Timestamp {
+        let has = |indexes: &[u64]| indexes.get(partition).is_some_and(|needed| index >= *needed);
+        let archived = self.archived_through.get(partition).copied().filter(|_| has(&self.archived));
+        has(&self.indexes).then_some(self.at).or(archived).map_or(Timestamp::ZERO, Timestamp::from)
+    }
 }
 
 /// What a failover lost, according to the old owner.

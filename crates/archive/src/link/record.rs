@@ -10,6 +10,8 @@ use crate::mutants;
 
 /// The owner may start lineages in recoveries that it has not published yet.
 const LINEAGE_LEAP: u64 = 16;
+const UNCHECKED_QUEUES: &str =
+    "Writes that were queued on unreachable nodes of the old owner are not listed.";
 const TRANSFERS_KEPT: usize = 10;
 /// Added to a lease for nodes that have only just learned of the link.
 const LEASE_MARGIN: Duration = Duration::from_secs(2);
@@ -90,7 +92,8 @@ pub struct Request {
     /// Either cluster aborts a switchover after this long.
     #[prost(uint32, tag = "3")]
     pub timeout_seconds: u32,
-    /// Switch over although the write queues of unreachable nodes cannot be checked.
+    /// Switch over although the write queues of unreachable nodes cannot be checked. From the freeze on, whether
+    /// there were such nodes.
     #[prost(bool, tag = "4")]
     pub ignore_unreachable: bool,
     /// By partition: an entry after the freeze, which carries the state digest.
@@ -240,7 +243,7 @@ impl Record {
     /// The record that makes the standby the owner.
     pub(super) fn transfer(&self, to: Member, cut: StandbyCut, now: Timestamp) -> Self {
         let mut next = self.next(State::Active);
-        let Request { id, by, frozen_at, .. } = std::mem::take(&mut next.request);
+        let Request { id, by, frozen_at, ignore_unreachable, .. } = std::mem::take(&mut next.request);
         (next.lineage, next.highest_lineage) = (cut.adopted.lineage, cut.adopted.lineage);
         next.transfers.push(Transfer {
             id,
@@ -253,6 +256,7 @@ impl Record {
             at: now.into(),
             frozen_at,
             lost: frozen_at.map(|_| 0),
+            note: if ignore_unreachable { UNCHECKED_QUEUES.to_owned() } else { String::new() },
             ..Transfer::default()
         });
         let excess = next.transfers.len().saturating_sub(TRANSFERS_KEPT);

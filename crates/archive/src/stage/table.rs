@@ -128,10 +128,8 @@ impl StagedTable {
 
     /// Stores pending changes and frees the cached rows.
     pub(super) fn flush(&mut self) -> Result<(), Error> {
-        if self.changed_bytes > 0 {
-            self.checkpoint()?;
-            self.rows = WorkingSet::new();
-        }
+        self.checkpoint()?;
+        self.rows = WorkingSet::new();
         Ok(())
     }
 

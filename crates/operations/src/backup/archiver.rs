@@ -93,10 +93,11 @@ impl Leader {
 
     async fn upload(&self, generation: u64, mut signals: watch::Receiver<Signals>) {
         let mut interval = self.service.node.config().backup.interval;
+        // A link shortens the pause between uploads, but not that between checks of the archive.
+        let mut uploader = Uploader::new(self, (self.partition, generation), interval, writer::SEGMENT_BYTES);
         if self.local_status().await.is_ok_and(|status| status.state.config.link.is_some()) {
             interval = interval.min(LINKED_INTERVAL);
         }
-        let mut uploader = Uploader::new(self, (self.partition, generation), interval, writer::SEGMENT_BYTES);
         // At most one. It runs beside the log upload, so that a long snapshot does not raise the RPO.
         let mut snapshots = JoinSet::new();
         let mut ticks = tokio::time::interval(interval);

@@ -155,8 +155,8 @@ impl Host for SimHost<'_> {
         Ok(())
     }
 
-    async fn prepare_switchover(&self, _: &Record) -> Result<(), Failure> {
-        self.step().await
+    async fn prepare_switchover(&self, _: &Record) -> Result<bool, Failure> {
+        self.step().await.map(|()| false)
     }
 
     async fn archive_all(&self, _: Duration) -> Result<Vec<u64>, Failure> {

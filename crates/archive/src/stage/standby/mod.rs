@@ -3,166 +3,149 @@
 //! Tables cannot roll back, so an entry is applied only after the entry in another partition that it depends on. They
 //! therefore always hold a consistent cut. A segment is named by its first index, so following needs no listing.
 
-use std::collections::VecDeque;
+mod journal;
+mod promotion;
+mod tail;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::backup::CutPoint;
-use engine::id::{LogId, PartitionId};
-use engine::partition::command::Entry;
-use engine::partition::maintenance::{self, AdoptLineage, EntryHeader, Operation};
-use engine::partition::view;
+use engine::id::PartitionId;
+use engine::partition::{maintenance, view};
 use engine::time::Timestamp;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use platform::Disk;
-use prost::Message;
 use storage::tables::snapshot;
 
-use super::{Entries, Meter, Source, StagedTable, check_channels, stage_hub};
+pub use journal::TableSet;
+pub use promotion::cut_point;
+
+use self::journal::{Chunk, Header, Journal};
+use self::tail::Tail;
+use super::{Meter, StagedTable, check_channels, stage_hub};
 use crate::link::{Heartbeat, StandbyCut};
-use crate::listing::Listing;
-use crate::objects::{LogEntry, Segment};
 use crate::{Archive, Error, Timeline, retention, writer};
 
 /// Segments per partition in one call that is not final, so that a standby that is far behind reports its progress.
 const PASSES_MAX: usize = 32;
 /// Bounds the rows that a promotion has to write.
-const CHECKPOINT_EVERY: Duration = Duration::from_secs(3);
-/// The pause between attempts to cross a gap, each of which lists the archive.
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
+/// A checkpoint is spread over this many calls, so that it adds little to the lag.
+const CHECKPOINT_STEPS: usize = 8;
+/// More applied entries than this cause a checkpoint at once. That bounds the journal and its copy in memory.
+const UNSAVED_BYTES_MAX: usize = 32 << 20;
+/// The pause between attempts to build tables, each of which lists the archive.
 const REBUILD_EVERY: Duration = Duration::from_secs(2);
+/// How often all partitions are polled while no heartbeat arrives. An owner without a catalog quorum still uploads.
+const POLL_EVERY: Duration = Duration::from_secs(2);
 
-/// One partition's table, and the entries that wait for another partition.
+/// What a standby follows.
 #[derive(Debug)]
-struct Tail {
-    partition: u32,
-    table: StagedTable,
-    /// Starts at the entry after the last applied one.
-    pending: VecDeque<LogEntry>,
-    next_segment: u64,
-    /// Whether the current call found `next_segment` missing.
-    is_at_end: bool,
-    through: Timestamp,
+pub struct Upstream {
+    /// The owner's current archive.
+    pub archive: Archive,
+    /// The tables for that archive.
+    pub set: TableSet,
+    /// The owner's last heartbeat about that archive, or an empty one.
+    pub heartbeat: Heartbeat,
 }
 
-impl Tail {
-    fn index(&self) -> u64 {
-        self.table.applied().index
-    }
-
-    /// Reads the next segment once the last one is applied. Returns whether there was one.
-    async fn fetch(&mut self, archive: &Archive) -> Result<bool, Error> {
-        if self.is_at_end || !self.pending.is_empty() {
-            return Ok(false);
-        }
-        let (first, applied) = (self.next_segment, self.index());
-        let path = archive.segment_path(self.partition, first);
-        let Some(Segment { entries, .. }) = archive.bucket.find(&path).await? else {
-            self.is_at_end = true;
-            return Ok(false);
-        };
-        if entries.is_empty() {
-            return Err(Error::corrupt(&path, "it has no entries"));
-        }
-        self.next_segment += entries.len() as u64;
-        self.pending.extend((first..).zip(entries).filter(|(index, _)| *index > applied).map(|(_, it)| it));
-        Ok(true)
-    }
-
-    /// Applies entries until one depends on more than `applied`, the index of each partition.
-    fn apply(&mut self, archive: &Archive, applied: &mut [u64]) -> Result<(), Error> {
-        let path = archive.partition_path(self.partition, "log");
-        while let Some(LogEntry { term, data }) = self.pending.front().cloned() {
-            let header = EntryHeader::decode(&data[..]).map_err(|why| Error::corrupt(&path, why))?;
-            if let Some((peer, needed)) = header.dependency()
-                && applied.get(peer.0 as usize).is_some_and(|has| *has < needed)
-            {
-                break;
-            }
-            let entry = (!data.is_empty()).then(|| Entry::decode(data)).transpose();
-            let entry = entry.map_err(|why| Error::corrupt(&path, why))?;
-            if entry.as_ref().is_some_and(|entry| entry.cluster_version > archive.bucket.cluster_version) {
-                return Err(Error::Newer(path));
-            }
-            let index = self.index() + 1;
-            self.table.replay(LogId { term, index }, entry.as_ref())?;
-            self.pending.pop_front();
-            applied[self.partition as usize] = index;
-        }
-        Ok(())
-    }
-}
-
-/// A standby's copy of one hub on one node. Its functions block on the disk between their awaits.
+/// A standby's copy of one hub on one node. Its functions block on the disk, and can be cancelled at every await.
 #[derive(Debug)]
 pub struct Standby {
-    /// The archive that it follows. The caller may replace it with a new connection to the same one.
-    pub archive: Archive,
     disk: Arc<dyn Disk>,
-    paths: Vec<PathBuf>,
-    /// Empty until the tables are open.
+    journal: Journal,
+    set: Option<TableSet>,
+    /// Empty unless the tables are open.
     tails: Vec<Tail>,
-    checkpointed: Timestamp,
+    /// The start of the last checkpoint, and how many tables it has yet to write.
+    checkpoint: (Timestamp, usize),
+    /// The time in the last heartbeat, and when it arrived or all partitions were polled.
+    heard: (Timestamp, Timestamp),
     rebuilt: Timestamp,
+    /// Why only new tables can follow the archive.
+    stuck: Option<Error>,
 }
 
 impl Standby {
-    /// `paths` has a table file for each partition. Files that exist must be from this archive.
-    pub fn new(archive: Archive, disk: Arc<dyn Disk>, paths: Vec<PathBuf>) -> Self {
+    /// Reads nothing before [`open`](Self::open).
+    pub fn new(disk: Arc<dyn Disk>, journal: PathBuf) -> Self {
         Self {
-            archive,
+            journal: Journal::new(Arc::clone(&disk), journal),
             disk,
-            paths,
+            set: None,
             tails: Vec::new(),
-            checkpointed: Timestamp::ZERO,
+            checkpoint: (Timestamp::ZERO, 0),
+            heard: (Timestamp::ZERO, Timestamp::ZERO),
             rebuilt: Timestamp::ZERO,
+            stuck: None,
         }
     }
 
-    /// Applies what the archive has gained. `heartbeat` is the owner's, and must have been read before this call.
+    /// The tables that it has, or had before they were promoted.
+    pub fn set(&self) -> Option<&TableSet> {
+        self.set.as_ref()
+    }
+
+    /// Opens the tables at the last cut that they have reported, without the store. Unusable ones stay closed.
+    pub fn open(&mut self, cluster_version: u32) -> Result<(), Error> {
+        if self.tails.is_empty()
+            && let Some(chunks) = self.recover()?
+        {
+            self.tails = self.set.as_ref().and_then(|set| self.open_tails(set, &chunks)).unwrap_or_default();
+            // The next call to `advance` meets the same error, or replaces the tables that it has closed.
+            drop(self.apply(cluster_version));
+        }
+        Ok(())
+    }
+
+    /// Applies what the archive has gained. A final call reads to its end.
     ///
-    /// After a gap or a damaged segment it builds new tables from a later snapshot, and keeps the old ones until that
-    /// has succeeded. A final call reads to the end of the archive.
+    /// After a gap, a damaged segment or a change of archive it builds new tables, and keeps the old ones until those
+    /// are complete. Unless the call is final, it first returns the damage, so that the caller can report it meanwhile.
     pub async fn advance(
         &mut self,
-        heartbeat: Option<&Heartbeat>,
+        upstream: &Upstream,
         is_final: bool,
         now: Timestamp,
         meter: &Meter,
     ) -> Result<(), Error> {
-        if self.tails.is_empty() && !self.open().await? {
-            self.rebuild(now, meter).await?;
-        }
-        let heartbeat = heartbeat.filter(|it| it.archive == self.archive.id);
-        let mut outcome = self.replay(heartbeat, is_final).await;
-        if matches!(outcome, Err(Error::Local(_) | Error::Inconsistent(_))) {
-            self.discard()?;
-        } else if outcome.as_ref().is_err_and(Error::is_damage)
-            && (is_final || has_passed(self.rebuilt, now, REBUILD_EVERY))
+        self.open(upstream.archive.bucket.cluster_version)?;
+        // Tables of a release without journals.
+        if self.set.is_none()
+            && let Some(tails) = self.open_tails(&upstream.set, &[])
         {
+            (self.set, self.tails) = (Some(upstream.set.clone()), tails);
+            self.save(0)?;
+        }
+        let mut damage = None;
+        if self.holds(&upstream.set) && !self.tails.is_empty() {
+            self.set = Some(upstream.set.clone());
+            let outcome = self.follow(upstream, is_final, now).await;
+            damage = outcome.clone().err().filter(Error::is_damage);
+            let is_reported = std::mem::replace(&mut self.stuck, damage.clone()).is_some();
+            if damage.is_none() || !(is_final || is_reported) {
+                return outcome;
+            }
+        }
+        if is_final || self.stuck.is_none() || has_passed(self.rebuilt, now, REBUILD_EVERY) {
             self.rebuilt = now;
-            if self.rebuild(now, meter).await? {
-                outcome = self.replay(heartbeat, is_final).await;
-            }
+            self.stuck = match self.rebuild(upstream, now, meter).await {
+                Ok(true) => self.follow(upstream, is_final, now).await.err(),
+                Ok(false) => damage,
+                Err(error @ Error::NoRestorePoint(_)) => damage.or(Some(error)),
+                Err(error) => Some(error),
+            };
         }
-        for (tail, index) in self.tails.iter_mut().zip(heartbeat.iter().flat_map(|it| &it.indexes)) {
-            let confirmed = heartbeat.filter(|_| tail.index() >= *index);
-            tail.through = tail.through.max(confirmed.map_or(Timestamp::ZERO, |it| it.at.into()));
-        }
-        if !is_final && has_passed(self.checkpointed, now, CHECKPOINT_EVERY) {
-            self.checkpointed = now;
-            if let Err(error) = self.tails.iter_mut().try_for_each(|tail| tail.table.flush()) {
-                self.tails.clear();
-                return Err(error);
-            }
-        }
-        outcome
+        self.stuck.clone().map_or(Ok(()), Err)
     }
 
     /// The cut that the tables hold, or `None` if there are none. A final cut's message cursors are checked.
-    pub fn cut(&mut self, lineage: u64, is_final: bool) -> Result<Option<StandbyCut>, Error> {
+    pub fn cut(&mut self, is_final: bool) -> Result<Option<StandbyCut>, Error> {
         let (mut cut, mut channels) = (StandbyCut::default(), Vec::new());
-        cut.adopted.lineage = lineage;
+        cut.adopted.lineage = self.set.as_ref().map_or(0, |set| set.lineage);
+        let partitions = self.tails.last().map_or(0, |tail| tail.partition + 1);
         for tail in &mut self.tails {
             let meta = tail.table.view(view::meta)?;
             cut.indexes.push(tail.index());
@@ -171,7 +154,7 @@ impl Standby {
                 (cut.adopted.lease, cut.adopted.app) = (meta.epoch.lease.0.saturating_add(1), meta.app);
             }
             if is_final {
-                let peers = (0..self.archive.partitions).map(PartitionId);
+                let peers = (0..partitions).map(PartitionId);
                 let cursors = peers.map(|peer| tail.table.view(|rows| maintenance::channel(rows, peer)));
                 channels.push(cursors.collect::<Result<Vec<_>, _>>()?);
             }
@@ -180,157 +163,176 @@ impl Standby {
         Ok((!self.tails.is_empty()).then_some(cut))
     }
 
-    /// Brings each table to exactly this cut, starts the new lineage in it, and moves it durably to its target.
-    ///
-    /// It can be repeated after a crash. A table that is missing or beyond the cut is built from the archive.
-    pub async fn promote(
-        &mut self,
-        cut: &StandbyCut,
-        targets: &[PathBuf],
-        meter: &Meter,
-    ) -> Result<(), Error> {
-        if cut.indexes.len() != self.paths.len() || targets.len() != self.paths.len() {
-            return Err(Error::Inconsistent(format!(
-                "the cut does not have {} partitions",
-                self.paths.len()
-            )));
-        }
-        let mut open = std::mem::take(&mut self.tails).into_iter();
-        for ((partition, index), (path, target)) in
-            (0..).zip(&cut.indexes).zip(self.paths.iter().zip(targets))
-        {
-            let table = open.next().map(|tail| tail.table).or_else(|| self.open_table(path));
-            if !self.disk.exists(target).unwrap_or(false) {
-                self.adopt(table, (partition, *index), &cut.adopted, meter).await?;
-                snapshot::install(&*self.disk, path, target)?;
-            }
-        }
-        Ok(())
+    fn holds(&self, set: &TableSet) -> bool {
+        self.set.as_ref().is_some_and(|held| held.files == set.files)
     }
 
-    async fn adopt(
-        &self,
-        mut table: Option<StagedTable>,
-        (partition, index): (u32, u64),
-        adopted: &AdoptLineage,
-        meter: &Meter,
-    ) -> Result<(), Error> {
-        if let Some(table) = &mut table {
-            if table.view(view::meta).is_ok_and(|meta| meta.epoch.lineage.0 == adopted.lineage) {
-                return Ok(());
-            }
-            if table.applied().index < index
-                && let Err(error) = self.catch_up(table, (partition, index), meter).await
-                && !error.is_damage()
-            {
-                return Err(error);
-            }
-        }
-        let table = match table.filter(|table| table.applied().index == index) {
-            Some(table) => table,
-            None => {
-                let point = cut_point(&self.archive, partition, index).await?;
-                let source = Source::open(&self.archive, partition, point, meter).await?;
-                source.stage(&self.disk, &self.paths[partition as usize]).await?
-            }
-        };
-        table.adopt(Operation::Adopt(adopted.clone()), 0).map(drop)
-    }
-
-    async fn catch_up(&self, table: &mut StagedTable, to: (u32, u64), meter: &Meter) -> Result<(), Error> {
-        let mut entries = Entries::open(&self.archive, to.0, (table.applied().index, to.1), meter).await?;
-        while let Some((id, entry)) = entries.next_entry().await? {
-            table.replay(id, entry.as_ref())?;
-        }
-        Ok(())
+    fn paths(&self, set: &TableSet) -> Vec<PathBuf> {
+        set.files.iter().map(|name| self.journal.path.with_file_name(name)).collect()
     }
 
     fn open_table(&self, path: &Path) -> Option<StagedTable> {
         self.disk.exists(path).unwrap_or(false).then(|| StagedTable::open(&self.disk, path).ok()).flatten()
     }
 
-    /// Returns `false` if a table is missing or unreadable.
-    async fn open(&mut self) -> Result<bool, Error> {
-        let mut tails = Vec::new();
-        for (partition, path) in (0..).zip(&self.paths) {
-            let Some(table) = self.open_table(path) else { return Ok(false) };
-            let next = table.applied().index + 1;
-            let next_segment =
-                Listing::new(&self.archive, partition).at_or_before(next).await?.unwrap_or(next);
-            let (pending, through) = (VecDeque::new(), Timestamp::ZERO);
-            tails.push(Tail { partition, table, pending, next_segment, is_at_end: false, through });
-        }
-        self.tails = tails;
-        Ok(true)
+    /// `None` if a table is missing, unreadable or promoted.
+    fn open_tails(&self, set: &TableSet, journal: &[Chunk]) -> Option<Vec<Tail>> {
+        let open = |(partition, path): (u32, PathBuf)| {
+            let mut table = self.open_table(&path)?;
+            (!is_adopted(&mut table, set.lineage)).then(|| Tail::new(partition, table, journal))
+        };
+        (0..).zip(self.paths(set)).map(open).collect()
     }
 
-    fn discard(&mut self) -> Result<(), Error> {
-        self.tails.clear();
-        Ok(self.paths.iter().try_for_each(|path| snapshot::remove(&*self.disk, path))?)
+    /// Reads the journal, and finishes the replacement of tables that it records.
+    fn recover(&mut self) -> Result<Option<Vec<Chunk>>, Error> {
+        let Some((mut header, chunks)) = self.journal.read()? else { return Ok(None) };
+        if std::mem::take(&mut header.has_drafts) {
+            for path in self.paths(&header.set) {
+                snapshot::install(&*self.disk, &draft_of(&path), &path)?;
+            }
+            self.journal.replace(&header, &chunks)?;
+        }
+        self.set = Some(header.set);
+        Ok(Some(chunks))
     }
 
     /// Replaces the tables with those of the newest cut. Returns `false` if that would gain nothing or lose entries.
-    async fn rebuild(&mut self, now: Timestamp, meter: &Meter) -> Result<bool, Error> {
-        let points = Timeline::load(&self.archive).await?.cut(None).await?.points;
+    async fn rebuild(&mut self, upstream: &Upstream, now: Timestamp, meter: &Meter) -> Result<bool, Error> {
+        let Upstream { archive, set, .. } = upstream;
+        let points = Timeline::load(archive).await?.cut(None).await?.points;
         let pairs = || self.tails.iter().map(Tail::index).zip(&points);
         let is_ahead = pairs().all(|(has, it)| it.index >= has) && pairs().any(|(has, it)| it.snapshot > has);
-        if !is_ahead && !self.tails.is_empty() {
+        if !is_ahead && !self.tails.is_empty() && self.holds(set) {
             return Ok(false);
         }
-        let drafts = Vec::from_iter(self.paths.iter().map(|path| path.with_extension("next.redb")));
+        let drafts = Vec::from_iter(self.paths(set).iter().map(|path| draft_of(path)));
         let pin = format!("standby-{}-{}", now.seconds(), now.nanos());
         // Without the pin, retention can only make this attempt fail.
-        drop(retention::pin(&self.archive, &pin, now).await);
-        let staged =
-            stage_hub((&self.archive, &points), (&self.disk, &drafts), meter, async |_, _| Ok(())).await;
-        drop(retention::unpin(&self.archive, &pin).await);
+        drop(retention::pin(archive, &pin, now).await);
+        let staged = stage_hub((archive, &points), (&self.disk, &drafts), meter, async |_, _| Ok(())).await;
+        drop(retention::unpin(archive, &pin).await);
         staged?;
         self.tails.clear();
-        for (draft, path) in drafts.iter().zip(&self.paths) {
-            snapshot::install(&*self.disk, draft, path)?;
+        self.journal.replace(&Header { set: set.clone(), has_drafts: true }, &[])?;
+        self.open(archive.bucket.cluster_version)?;
+        if self.tails.is_empty() {
+            return Err(Error::Local("the standby's new tables cannot be opened".to_owned()));
         }
-        self.open().await
+        Ok(true)
     }
 
-    async fn replay(&mut self, heartbeat: Option<&Heartbeat>, is_final: bool) -> Result<(), Error> {
-        let archive = &self.archive;
+    async fn follow(&mut self, upstream: &Upstream, is_final: bool, now: Timestamp) -> Result<(), Error> {
+        let owner = &upstream.heartbeat;
+        let is_news = !owner.indexes.is_empty() && self.heard.0 != Timestamp::from(owner.at);
+        let is_silent = !is_news && has_passed(self.heard.1, now, POLL_EVERY);
+        if is_news || is_silent {
+            self.heard = (owner.at.into(), now);
+        }
+        let polls_all = is_final || is_silent || self.stuck.is_some();
+        let outcome = self.replay(upstream, is_final, &|tail| polls_all || tail.is_behind(owner)).await;
+        self.tails.iter_mut().for_each(|tail| tail.confirm(owner));
+        if self.checkpoint.1 == 0 && has_passed(self.checkpoint.0, now, CHECKPOINT_EVERY) {
+            self.checkpoint = (now, self.tails.len());
+        }
+        if !is_final && self.checkpoint.1 > 0 {
+            self.save(self.tails.len().div_ceil(CHECKPOINT_STEPS))?;
+        }
+        outcome
+    }
+
+    /// Checkpoints the next `count` tables, and compacts the journal after the last. A failure closes the tables.
+    fn save(&mut self, count: usize) -> Result<(), Error> {
+        let mut tails = std::mem::take(&mut self.tails);
+        let Some(set) = self.set.clone().filter(|_| !tails.is_empty()) else { return Ok(()) };
+        self.checkpoint.1 = self.checkpoint.1.saturating_sub(count);
+        tails.iter_mut().skip(self.checkpoint.1).take(count).try_for_each(Tail::checkpoint)?;
+        if self.checkpoint.1 == 0 {
+            let chunks = Vec::from_iter(tails.iter().map(Tail::beyond_checkpoint));
+            self.journal.replace(&Header { set, has_drafts: false }, &chunks)?;
+        }
+        self.tails = tails;
+        Ok(())
+    }
+
+    /// Applies every entry whose dependencies are met. If a table fails, all are closed, and their files stay.
+    fn apply(&mut self, cluster_version: u32) -> Result<(), Error> {
+        let (mut applied, mut outcome) = (Vec::from_iter(self.tails.iter().map(Tail::index)), Ok(()));
+        loop {
+            let before = applied.clone();
+            for tail in &mut self.tails {
+                let result = tail.apply(&applied, u64::MAX, cluster_version);
+                if matches!(result, Err(Error::Local(_) | Error::Inconsistent(_))) {
+                    self.tails.clear();
+                    return result;
+                }
+                applied[tail.partition as usize] = tail.index();
+                outcome = outcome.and(result);
+            }
+            if applied == before {
+                return outcome;
+            }
+        }
+    }
+
+    async fn replay(
+        &mut self,
+        Upstream { archive, heartbeat, .. }: &Upstream,
+        is_final: bool,
+        is_polled: &dyn Fn(&Tail) -> bool,
+    ) -> Result<(), Error> {
         // Read before the segments, so that a segment that is missing up to here will never appear.
-        let mut archived = heartbeat.map(|it| it.archived.clone()).unwrap_or_default();
+        let mut archived = heartbeat.archived.clone();
         if is_final {
             let newest =
                 self.tails.iter().map(|it| writer::newest_segment(archive, it.partition, it.index()));
             archived = try_join_all(newest).await?;
         }
         self.tails.iter_mut().for_each(|tail| tail.is_at_end = false);
-        let (mut applied, mut passes) = (Vec::from_iter(self.tails.iter().map(Tail::index)), 0);
-        while is_final || passes < PASSES_MAX {
-            let fetched = try_join_all(self.tails.iter_mut().map(|tail| tail.fetch(archive))).await?;
-            let (before, has_fetched) = (applied.clone(), fetched.contains(&true));
-            self.tails.iter_mut().try_for_each(|tail| tail.apply(archive, &mut applied))?;
-            if !has_fetched && applied == before {
+        let mut damage = None;
+        self.apply(archive.bucket.cluster_version)?;
+        for _ in 0..if is_final { usize::MAX } else { PASSES_MAX } {
+            let (is_awaited, mut chunks) = (self.tails.iter().any(Tail::is_waiting), Vec::new());
+            let due = self.tails.iter_mut().filter(|it| !it.is_at_end && !it.is_waiting());
+            for read in
+                join_all(due.filter(|it| is_awaited || is_polled(it)).map(|it| it.fetch(archive))).await
+            {
+                match read {
+                    Err(error) if error.is_damage() => damage = Some(error),
+                    read => chunks.extend(read?),
+                }
+            }
+            if chunks.is_empty() {
                 break;
             }
-            passes += usize::from(has_fetched);
+            self.journal.append(&chunks)?;
+            for chunk in &chunks {
+                let tail = &mut self.tails[chunk.partition as usize];
+                tail.next_segment = Some(chunk.first + chunk.entries.len() as u64);
+                tail.receive(chunk);
+            }
+            self.apply(archive.bucket.cluster_version)?;
+            if self.tails.iter().map(|it| it.unsaved_bytes).sum::<usize>() > UNSAVED_BYTES_MAX {
+                self.save(usize::MAX)?;
+            }
         }
-        match self
-            .tails
-            .iter()
-            .zip(archived)
-            .find(|(tail, upto)| tail.is_at_end && tail.next_segment <= *upto)
-        {
-            Some((tail, _)) => Err(Error::Missing(archive.segment_path(tail.partition, tail.next_segment))),
-            None => Ok(()),
-        }
+        let gap = self.tails.iter().zip(archived).find_map(|(tail, upto)| {
+            let first = tail.next_segment.filter(|first| tail.is_at_end && *first <= upto)?;
+            Some(Error::Missing(archive.segment_path(tail.partition, first)))
+        });
+        damage.or(gap).map_or(Ok(()), Err)
     }
 }
 
-/// Also true if the clock was set back.
-fn has_passed(since: Timestamp, now: Timestamp, span: Duration) -> bool {
-    now < since || now.since(since) >= span
+fn draft_of(path: &Path) -> PathBuf {
+    path.with_extension("next.redb")
 }
 
-/// Pairs an index that a standby has reached with the newest snapshot that leads to it.
-pub async fn cut_point(archive: &Archive, partition: u32, index: u64) -> Result<CutPoint, Error> {
-    let snapshots = archive.bucket.list_indexes(&archive.partition_path(partition, "snapshots")).await?;
-    Ok(CutPoint { snapshot: snapshots.into_keys().rfind(|it| *it <= index).unwrap_or(0), index })
+fn is_adopted(table: &mut StagedTable, lineage: u64) -> bool {
+    table.view(view::meta).is_ok_and(|meta| meta.epoch.lineage.0 == lineage)
+}
+
+/// Whether `span` has passed. Also true if the clock was set back.
+pub fn has_passed(since: Timestamp, now: Timestamp, span: Duration) -> bool {
+    now < since || now.since(since) >= span
 }

@@ -102,7 +102,7 @@ impl Host for NodeHost<'_> {
     }
 
     async fn inspect(&self) -> Result<HubState, Failure> {
-        let ((view, hub), at) = (self.hub().await?, self.now().into());
+        let ((view, hub), at) = (self.hub().await?, self.now());
         let (partitions, archive) =
             (hub.maintenance_of_all().await.map_err(OperationError::from)?, view.backup.archive.clone());
         let is_current =
@@ -121,9 +121,19 @@ impl Host for NodeHost<'_> {
         let reported = || partitions.iter().filter(|_| is_current);
         let indexes = reported().map(|it| it.last_command).collect();
         let archived = reported().map(|it| it.state.progress.upto).collect();
+        let before = |since: Timestamp| since.minus(Duration::from_millis(1)).min(at);
+        let archived_through =
+            reported().map(|it| it.exposed_since().map_or(Timestamp::ZERO, before).into()).collect();
         Ok(HubState {
             freezes: partitions.into_iter().flat_map(|it| it.state.freezes).collect(),
-            heartbeat: Heartbeat { at, archive, indexes, archived, through: None },
+            heartbeat: Heartbeat {
+                at: at.into(),
+                archive,
+                indexes,
+                archived,
+                archived_through,
+                ..Heartbeat::default()
+            },
             restorable,
         })
     }
@@ -132,7 +142,7 @@ impl Host for NodeHost<'_> {
         Ok(self.hub().await?.1.maintain_all(&operation).await.map_err(OperationError::from)?)
     }
 
-    async fn prepare_switchover(&self, record: &Record) -> Result<(), Failure> {
+    async fn prepare_switchover(&self, record: &Record) -> Result<bool, Failure> {
         let ((view, hub), state) = (self.hub().await?, self.inspect().await?);
         if let Some(reason) = state.freezes.iter().find(|reason| frozen_by(reason).is_none()) {
             return Err(refused(format!("the task hub is frozen ({reason}); thaw it first")).into());
@@ -175,7 +185,9 @@ impl Host for NodeHost<'_> {
         let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
         // The owner's first snapshot is still being uploaded.
         let error = error.filter(|error| is_final || error.code() != &codes::NO_RESTORE_POINT);
-        reports.retain(|_, report| if is_final { report.is_done } else { report.error.is_empty() });
+        // Only a failover uses tables that have stopped at damage.
+        let is_failover = is_final && !record.is_switching();
+        reports.retain(|_, report| (report.is_done || !is_final) && (is_failover || report.is_following()));
         let Some(mut cut) = best_cut(&reports) else {
             return error.map_or(Ok(None), |error| Err(error.into()));
         };

@@ -10,6 +10,7 @@ mod host;
 mod loss;
 mod monitor;
 mod operations;
+mod pruning;
 mod queues;
 mod report;
 mod runner;

@@ -1,4 +1,6 @@
 //! Turns a link's state into metrics, health and feed events. It runs beside the controller, whose steps may hang.
+//!
+//! It also starts the upkeep that this state calls for: a snapshot for a standby at a gap, and pruning.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,19 +9,30 @@ use std::time::Duration;
 use api::{HubLink, LinkRole, LinkState};
 use archive::link::Record;
 use archive::show_time;
+use engine::catalog::backup::LinkRow;
 use engine::id::PartitionId;
 use engine::partition::command::Command;
 use engine::partition::feed::Lifecycle;
 use engine::partition::feed::command::ReportBackup;
+use engine::partition::maintenance::{Barrier, Operation};
 use futures_util::future::BoxFuture;
 use node::Hub;
 use node::jobs::{Job, JobError, Next};
+use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::observe::metrics::{BackupReporter, LinkGauges};
 
+use super::Link;
 use crate::backup::BackupService;
 
 const MONITOR_EVERY: Duration = Duration::from_secs(1);
+/// The pause while the link is ready and unchanged, because each look takes requests to the store.
+const QUIET_EVERY: Duration = Duration::from_secs(5);
+const PRUNE_EVERY: Duration = Duration::from_secs(60 * 60);
+/// A long backlog is pruned over several rounds.
+const UPKEEP_WAIT: Duration = Duration::from_secs(10);
+/// The first and the longest pause between snapshots for a standby that remains at a gap.
+const SNAPSHOT_PAUSE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(60 * 60));
 const ANNOUNCE_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) struct Monitor {
@@ -30,21 +43,63 @@ pub(super) struct Monitor {
     health: Option<BackupReporter>,
     /// The events that the feed has confirmed, each with its record number.
     announced: BTreeMap<Lifecycle, u64>,
+    /// The link when it last needed nothing, and the monotonic time of the next look.
+    quiet: Option<(LinkRow, Duration)>,
+    /// The record at the last pruning, and the monotonic time of the next.
+    pruned: (u64, Duration),
+    /// The monotonic time before which no snapshot is requested, and the pause after that one.
+    snapshot: (Duration, Duration),
 }
 
 impl Monitor {
     pub(super) fn new((service, name): (Arc<BackupService>, String)) -> Self {
         let gauges = service.node.metrics().links.gauges(&name);
-        Self { service, name, gauges, health: None, announced: BTreeMap::new() }
+        Self {
+            service,
+            name,
+            gauges,
+            health: None,
+            announced: BTreeMap::new(),
+            quiet: None,
+            pruned: (0, Duration::ZERO),
+            snapshot: (Duration::ZERO, SNAPSHOT_PAUSE.0),
+        }
+    }
+
+    async fn keep_up(&mut self, link: &Link, status: &HubLink, now: Duration) -> Result<(), OperationError> {
+        if status.state == LinkState::Ready {
+            self.snapshot = (Duration::ZERO, SNAPSHOT_PAUSE.0);
+            if self.pruned.0 != link.record.number || now >= self.pruned.1 {
+                let outcome = self.service.prune_link(link).await;
+                self.pruned = (link.record.number, now + PRUNE_EVERY);
+                outcome?;
+            }
+        } else if (status.role, status.state) == (LinkRole::Owner, LinkState::Syncing)
+            && status.problem.as_ref().is_some_and(|it| it.code == codes::BACKUP_DAMAGED.id)
+            && now >= self.snapshot.0
+        {
+            let (_, hub) = Box::pin(self.service.node.current_hub(&self.name)).await?;
+            hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await?;
+            tracing::info!(
+                hub = self.name,
+                "taking a snapshot, because the standby cannot follow the archive"
+            );
+            self.snapshot = (now + self.snapshot.1, SNAPSHOT_PAUSE.1.min(self.snapshot.1 * 2));
+        }
+        Ok(())
     }
 }
 
 impl Job for Monitor {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let Self { service, name, gauges, health, announced } = self;
+            let Self { service, name, gauges, health, announced, quiet, .. } = self;
             let (name, metrics) = (name.as_str(), service.node.metrics());
             let link = service.link(name).await?;
+            let now = service.node.platform().clock.monotonic();
+            if quiet.as_ref().is_some_and(|(row, until)| *row == link.row && now < *until) {
+                return Ok(Next::Pause(MONITOR_EVERY));
+            }
             let status = Box::pin(service.describe_link(&link)).await;
             let problem = status.problem.as_ref();
             gauges.set(status.role == LinkRole::Owner, status.lag_ms, problem.map(|it| it.code.as_str()));
@@ -68,6 +123,12 @@ impl Job for Monitor {
                 }
             }
             *announced = current;
+            let is_quiet = status.state == LinkState::Ready && problem.is_none();
+            *quiet = is_quiet.then(|| (link.row.clone(), now + QUIET_EVERY));
+            let upkeep = tokio::time::timeout(UPKEEP_WAIT, Box::pin(self.keep_up(&link, &status, now))).await;
+            if let Ok(Err(why)) = upkeep {
+                tracing::debug!(hub = self.name, %why, "the upkeep of a link is postponed");
+            }
             Ok(Next::Pause(MONITOR_EVERY))
         })
     }

@@ -90,8 +90,8 @@ impl BackupService {
         Ok(found)
     }
 
-    /// Waits until no write of the hub is queued, or says why the switchover cannot proceed.
-    pub(super) async fn drain_queues(&self, hub: HubId, record: &Record) -> Result<(), OperationError> {
+    /// Waits until no write of the hub is queued. Returns whether it has passed over unreachable nodes.
+    pub(super) async fn drain_queues(&self, hub: HubId, record: &Record) -> Result<bool, OperationError> {
         let mut first = String::new();
         for _ in 0..DRAIN_POLLS {
             let QueuedWrites { requests, unchecked } = self.queued_writes(hub, record.number).await?;
@@ -101,7 +101,7 @@ impl BackupService {
                     unchecked.join(", ")
                 )));
             }
-            let Some(write) = requests.into_iter().next() else { return Ok(()) };
+            let Some(write) = requests.into_iter().next() else { return Ok(!unchecked.is_empty()) };
             first = write.position;
             sleep(DRAIN_POLL).await;
         }

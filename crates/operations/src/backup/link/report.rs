@@ -2,21 +2,24 @@
 
 use std::time::Duration;
 
-use api::{HubLink, LinkPartition, LinkReceipt, LinkRole, LinkState, SCHEMA, TransferKind};
+use api::{HubLink, LinkPartition, LinkReceipt, LinkRole, LinkState, SCHEMA, TransferKind, Warning};
 use archive::link::{Heartbeat, LostRequest, StandbyCut, State, Transfer};
 use archive::show_time;
+use engine::catalog::backup::Transferred;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use super::stager::{Task, best_cut};
+use super::stager::{Report, Task, best_copy, best_cut};
 use super::{Link, loss};
 use crate::backup::BackupService;
 use crate::backup::report::{millis, progress, recorded, warning};
 
 /// Status matters most while the store is down, so it waits only briefly for it.
 const STORE_WAIT: Duration = Duration::from_secs(2);
+/// A cluster whose last heartbeat is older has missed one.
+const OVERDUE: Duration = Heartbeat::IDLE_EVERY.saturating_add(Duration::from_secs(2));
 const RECEIPT_WAIT: Duration = Duration::from_secs(20);
 
 pub(super) fn partitions(cut: &StandbyCut) -> Vec<LinkPartition> {
@@ -65,6 +68,20 @@ fn state(link: &Link, is_current: bool) -> LinkState {
     }
 }
 
+/// What is known of the standby's tables.
+#[derive(Default)]
+struct StandbyView {
+    /// They have every write up to this time.
+    through: Option<Timestamp>,
+    /// Their log indexes; empty unless they are of the record's archive.
+    indexes: Vec<u64>,
+    is_following: bool,
+    problem: Option<Warning>,
+    download: Option<Transferred>,
+    /// The time of the standby's last heartbeat.
+    seen: Option<Timestamp>,
+}
+
 impl BackupService {
     /// Every link of this cluster.
     pub fn list_links(&self) -> BoxFuture<'_, Result<Vec<HubLink>, OperationError>> {
@@ -87,32 +104,54 @@ impl BackupService {
         tokio::time::timeout(STORE_WAIT, store.heartbeat(cluster)).await.ok()?.ok()?
     }
 
+    /// On the standby by asking its nodes, and on the owner by the standby's heartbeat.
+    async fn standby_view(&self, link: &Link) -> StandbyView {
+        let Link { row, record, .. } = link;
+        if link.view.is_some() {
+            let beat = self.link_heartbeat(link, &record.standby.cluster).await;
+            let seen = beat.as_ref().map(|it| it.at.into());
+            let beat = beat.filter(|it| it.archive == record.archive && record.founding().is_none());
+            let Heartbeat { through, indexes, problem, .. } = beat.unwrap_or_default();
+            let problem = recorded(&problem)
+                .map(|it| Warning { detail: format!("on the standby: {}", it.detail), ..it });
+            let (is_following, through) = (through.is_some(), through.map(Into::into));
+            return StandbyView { through, indexes, is_following, problem, download: None, seen };
+        }
+        let reports = self.call_stagers(row, record, Task::Status(())).await;
+        let (cut, mut errors) = (best_cut(&reports), reports.values().filter_map(|it| recorded(&it.error)));
+        let held = cut.clone().or_else(|| Some(best_copy(&reports)?.1));
+        StandbyView {
+            through: held.map(|cut| cut.complete_through()),
+            indexes: cut.map(|cut| cut.indexes).unwrap_or_default(),
+            is_following: reports.values().any(Report::is_following),
+            problem: errors.find(|it| it.code != codes::NO_RESTORE_POINT.id),
+            download: reports.values().map(|report| report.transferred).find(|it| it.total > 0),
+            seen: None,
+        }
+    }
+
     pub(super) async fn describe_link(&self, link: &Link) -> HubLink {
         let Link { row, record, .. } = link;
-        let (owner, standby) = tokio::join!(biased;
-            self.link_heartbeat(link, &record.owner.cluster),
-            self.link_heartbeat(link, &record.standby.cluster)
-        );
-        let peer_seen =
-            if link.is_owner() { &standby } else { &owner }.as_ref().map(|it| Timestamp::from(it.at));
-        let standby = standby.filter(|it| it.archive == record.archive && record.founding().is_none());
-        let mut held = standby.and_then(|it| Some((Timestamp::from(it.through?), it.indexes)));
-        let (mut download, mut problem) = (None, recorded(&row.problem));
-        if link.view.is_none() {
-            let reports = self.call_stagers(row, record, Task::Status(())).await;
-            held = best_cut(&reports).map(|cut| (cut.complete_through(), cut.indexes));
-            download = reports.values().map(|report| report.transferred).find(|it| it.total > 0);
-            let mut errors = reports.values().filter_map(|report| recorded(&report.error));
-            problem = problem.or(errors.find(|it| it.code != codes::NO_RESTORE_POINT.id));
-        }
+        let (owner, standby) =
+            tokio::join!(biased; self.link_heartbeat(link, &record.owner.cluster), self.standby_view(link));
+        let StandbyView { mut through, indexes, is_following, problem, download, seen } = standby;
         let (now, limit) = (self.now(), self.node.config().link.lag_warning);
-        let lag = held.as_ref().map(|(through, _)| now.since(*through));
-        let behind =
-            owner.filter(|it| it.archive == record.archive).zip(held.as_ref()).map(|(owner, (_, held))| {
-                owner.indexes.iter().zip(held).map(|(has, held)| has.saturating_sub(*held)).sum::<u64>()
-            });
+        let peer_seen = if link.is_owner() { seen } else { owner.as_ref().map(|it| it.at.into()) };
+        // The record names a new archive only once that is restorable.
+        let written =
+            link.view.as_ref().map(|it| &it.backup.archive).or(owner.as_ref().map(|it| &it.archive));
+        let is_current = is_following && written.is_none_or(|archive| *archive == record.archive);
+        let owner = owner.filter(|it| it.archive == record.archive && !indexes.is_empty());
+        if let Some(owner) = owner.as_ref().filter(|_| seen.is_none_or(|at| now.since(at) <= OVERDUE)) {
+            through =
+                through.max(indexes.iter().enumerate().map(|(at, index)| owner.confirms(at, *index)).min());
+        }
+        let (lag, problem) = (through.map(|at| now.since(at)), recorded(&row.problem).or(problem));
+        let behind = owner.map(|owner| {
+            owner.indexes.iter().zip(&indexes).map(|(has, held)| has.saturating_sub(*held)).sum::<u64>()
+        });
         let last_contact = peer_seen.max(record.transfers.last().map(|transfer| transfer.at.into()));
-        let silent = last_contact.filter(|at| now.since(*at) > limit);
+        let silent = last_contact.filter(|at| now.since(*at) > limit.max(OVERDUE));
         let silent =
             silent.map(|at| format!("the other cluster has sent no heartbeat since {}", show_time(at)));
         let late =
@@ -122,12 +161,12 @@ impl BackupService {
             hub: row.hub.clone(),
             url: row.url.clone(),
             role: if link.is_owner() { LinkRole::Owner } else { LinkRole::Standby },
-            state: state(link, lag.is_some_and(|lag| lag <= limit)),
+            state: state(link, is_current && lag.is_some_and(|lag| lag <= limit)),
             record: record.number,
             owner_address: record.owner.address.clone(),
             standby_address: record.standby.address.clone(),
             lease_ms: Some(record.lease_ms).filter(|lease| *lease > 0),
-            complete_through: held.map(|(through, _)| show_time(through)),
+            complete_through: through.map(show_time),
             lag_ms: lag.map(millis),
             entries_behind: behind,
             peer_seen_at: peer_seen.map(show_time),

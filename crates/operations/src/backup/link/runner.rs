@@ -22,6 +22,11 @@ use crate::backup::{BackupService, is_in_use};
 /// The pause between rounds while ownership is moving, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(500);
+/// The pause of a standby, which adds to its lag.
+const FOLLOW_PAUSE: Duration = Duration::from_millis(200);
+/// How often a controller reads the record while nothing moves. An owner hears of a new one from its gate.
+const STANDBY_READ_EVERY: Duration = Duration::from_secs(5);
+const OWNER_READ_EVERY: Duration = Duration::from_secs(20);
 const ASSIGN_EVERY: Duration = Duration::from_secs(10);
 /// A standby's tables move off a node that has been unresponsive for this many failure timeouts.
 const STAGER_TIMEOUTS: u32 = 3;
@@ -67,13 +72,22 @@ struct LinkJob {
     controller: Controller,
     /// Monotonic time at which the standby's nodes were last chosen.
     assigned: Duration,
+    /// The record in the last read, and its monotonic time. A failed round clears it.
+    read: Option<(u64, Duration)>,
     /// The link, if the last round could read it.
     link: Option<Link>,
 }
 
 impl LinkJob {
     fn new((service, hub): (Arc<BackupService>, String)) -> Self {
-        Self { service, hub, controller: Controller::default(), assigned: Duration::ZERO, link: None }
+        Self {
+            service,
+            hub,
+            controller: Controller::default(),
+            assigned: Duration::ZERO,
+            read: None,
+            link: None,
+        }
     }
 }
 
@@ -88,9 +102,15 @@ impl Job for LinkJob {
                 self.assigned = now;
                 assignment = Box::pin(assign(service, link)).await;
             }
-            let outcome = assignment.and(Box::pin(advance(service, &mut self.controller, link)).await);
+            let read = self.read.take().filter(|(number, at)| {
+                *number == link.record.number && now < *at + read_every(service, link)
+            });
+            let outcome =
+                assignment.and(Box::pin(advance(service, &mut self.controller, link, read.is_none())).await);
             let is_busy = outcome.map_err(|error| JobError(error.record()))?;
-            Ok(Next::Pause(if is_busy { BUSY_PAUSE } else { PAUSE }))
+            self.read = read.or(Some((link.record.number, now)));
+            let pause = if link.view.is_none() { FOLLOW_PAUSE } else { PAUSE };
+            Ok(Next::Pause(if is_busy { BUSY_PAUSE } else { pause }))
         })
     }
 
@@ -107,14 +127,29 @@ impl Job for LinkJob {
     }
 }
 
+fn read_every(service: &BackupService, Link { record, view, .. }: &Link) -> Duration {
+    let hub = view.as_ref().and_then(|view| service.node.open_hub_of(view.id));
+    let is_settled = record.state() == State::Active && record.founding().is_none();
+    match hub.map(|hub| hub.gate().state().borrow().record) {
+        None if is_settled && view.is_none() => STANDBY_READ_EVERY,
+        Some(number) if is_settled && number == record.number => OWNER_READ_EVERY,
+        None | Some(_) => Duration::ZERO,
+    }
+}
+
 /// Returns whether clients are waiting for the next round.
 async fn advance(
     service: &BackupService,
     controller: &mut Controller,
     link: &Link,
+    reads: bool,
 ) -> Result<bool, OperationError> {
     let (store, host) = (service.link_store(&link.row)?, NodeHost { service, link });
-    let record = controller.round(&host, &store, &link.record).await?;
+    let record = if reads {
+        controller.round(&host, &store, &link.record).await?
+    } else {
+        controller.act(&host, &store, link.record.clone()).await?
+    };
     let is_promoting = record.owner.cluster == link.cluster
         && record.state() == State::Active
         && record.transfers.last().is_some_and(|transfer| transfer.resumed_at.is_none());

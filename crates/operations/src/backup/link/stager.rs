@@ -7,16 +7,20 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use archive::Error;
-use archive::link::{LinkStore, Record, StandbyCut};
+use archive::link::{Heartbeat, LinkStore, Record, StandbyCut};
+use archive::objects::Descriptor;
 use archive::stage::Meter;
-use archive::stage::standby::Standby;
-use engine::catalog::backup::{LinkRow, Transferred};
+use archive::stage::standby::{Standby, TableSet, Upstream, has_passed};
+use archive::{Archive, Bucket, Error};
+use engine::catalog::backup::{BACKUP_SINCE, LinkRow, Transferred};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
+use engine::time::Timestamp;
 use futures_util::future::join_all;
 use peers::node_calls::{NodeCall, Service};
 use procedures::OperationError;
 use prost::Message;
+use runtime::observe::codes;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::backup::{BackupService, off_runtime, sources};
@@ -25,6 +29,11 @@ const CALL: NodeCall<Call, Report> = NodeCall::protobuf(Service::StandbyStager);
 /// A longer task continues, and a later call finds it finished.
 const TASK_WAIT: Duration = Duration::from_secs(10);
 const STATUS_WAIT: Duration = Duration::from_secs(2);
+const INTERRUPT_EVERY: Duration = Duration::from_millis(50);
+/// How often the hub's definition is read, which a promotion without the store needs.
+const DESCRIBE_EVERY: Duration = Duration::from_secs(20);
+/// A heartbeat of this age has probably been replaced.
+const HEARTBEAT_DUE: Duration = Duration::from_millis(1_050);
 
 #[derive(Clone, PartialEq, Message)]
 struct Call {
@@ -42,7 +51,7 @@ struct Call {
     /// The cluster whose heartbeat to read.
     #[prost(string, tag = "6")]
     owner: String,
-    #[prost(oneof = "Task", tags = "7, 8, 9, 10")]
+    #[prost(oneof = "Task", tags = "7, 8, 9, 10, 11")]
     task: Option<Task>,
 }
 
@@ -58,11 +67,15 @@ pub(super) enum Task {
     Finish(()),
     #[prost(message, tag = "10")]
     Promote(StandbyCut),
+    /// Stops following, and verifies the cut without the store.
+    #[prost(message, tag = "11")]
+    Inspect(()),
 }
 
 #[derive(Clone, PartialEq, Message)]
+#[expect(clippy::struct_excessive_bools, reason = "a wire format")]
 pub(super) struct Report {
-    /// Absent while the node has no tables.
+    /// Absent while the node has no tables of the call's archive.
     #[prost(message, optional, tag = "1")]
     cut: Option<StandbyCut>,
     /// Whether this call's task got as far as the archive allows.
@@ -74,6 +87,31 @@ pub(super) struct Report {
     /// The download of a running task.
     #[prost(message, required, tag = "4")]
     pub(super) transferred: Transferred,
+    /// The archive of the node's tables. It is an earlier one while they are being replaced.
+    #[prost(message, optional, tag = "5")]
+    pub(super) descriptor: Option<Descriptor>,
+    /// Their cut in that archive.
+    #[prost(message, optional, tag = "6")]
+    pub(super) held: Option<StandbyCut>,
+    /// Whether the last task has not compared them with the archive, as after a restart.
+    #[prost(bool, tag = "7")]
+    is_unchecked: bool,
+}
+
+impl Report {
+    /// Whether the node has tables of the call's archive, and nothing stops them.
+    pub(super) fn is_following(&self) -> bool {
+        self.cut.is_some() && self.error.is_empty() && !self.is_unchecked
+    }
+}
+
+/// The newest tables that any node holds, even if their archive was replaced.
+pub(super) fn best_copy(reports: &BTreeMap<u64, Report>) -> Option<(Descriptor, StandbyCut)> {
+    let copies = reports.values().filter_map(|it| it.descriptor.clone().zip(it.held.clone()));
+    copies.max_by_key(|(archive, cut)| {
+        let started = Timestamp::from(archive.started);
+        (cut.adopted.lineage, started, cut.indexes.iter().sum::<u64>(), cut.complete_through())
+    })
 }
 
 /// The furthest cut that any node holds.
@@ -84,15 +122,26 @@ pub(super) fn best_cut(reports: &BTreeMap<u64, Report>) -> Option<StandbyCut> {
 
 #[derive(Debug, Default)]
 struct Stager {
-    /// The tables, with the suffix of their file names.
-    tables: Arc<tokio::sync::Mutex<Option<(String, Standby)>>>,
+    tables: Arc<tokio::sync::Mutex<Option<Tables>>>,
     status: Mutex<Status>,
+    /// Cancels a task that follows the archive, and may be waiting for a store that is gone.
+    interrupt: Notify,
+}
+
+#[derive(Debug)]
+struct Tables {
+    standby: Standby,
+    /// The last descriptor and the last heartbeat in the store, each with the time at which it was read.
+    descriptor: (Descriptor, Timestamp),
+    heartbeat: (Heartbeat, Timestamp),
+    /// The files that were kept when all others were last removed.
+    kept: Vec<String>,
 }
 
 #[derive(Debug, Default)]
 struct Status {
+    /// Empty before the first task.
     hub: String,
-    suffix: String,
     report: Report,
     meter: Arc<Meter>,
 }
@@ -102,10 +151,14 @@ impl Stager {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn last_report(&self, call: &Call) -> Report {
+    fn last_report(&self) -> Report {
         let status = self.status();
-        let report = if status.suffix == call.suffix() { status.report.clone() } else { Report::default() };
-        Report { is_done: false, transferred: status.meter.read(), ..report }
+        Report { is_done: false, transferred: status.meter.read(), ..status.report.clone() }
+    }
+
+    fn publish(&self, call: &Call, report: Report) -> Report {
+        *self.status() = Status { hub: call.hub.clone(), report: report.clone(), meter: Arc::default() };
+        report
     }
 }
 
@@ -158,55 +211,140 @@ impl BackupService {
         row.nodes.iter().zip(reports).filter_map(|(node, report)| Some((*node, report?))).collect()
     }
 
-    pub(super) async fn serve_stagers(&self) {
+    pub(super) async fn serve_stagers(self: &Arc<Self>) {
         CALL.serve(self.node.gateway(), |call| self.answer_stager_call(call)).await;
     }
 
-    async fn answer_stager_call(&self, call: Call) -> Report {
+    async fn answer_stager_call(self: &Arc<Self>, call: Call) -> Report {
         let stager = Arc::clone(self.links.stagers.all().entry(call.reserved).or_default());
-        match self.run_stager_task(&stager, &call).await {
-            Ok(Some(report)) => report,
-            Ok(None) => stager.last_report(&call),
-            Err(error) => Report { error: error.record(), ..stager.last_report(&call) },
-        }
+        let report = self.run_stager_task(&stager, &call).await.unwrap_or_else(|| stager.last_report());
+        let is_current = report.descriptor.as_ref().is_some_and(|it| it.archive == call.archive);
+        let cut = report.held.clone().filter(|cut| is_current && cut.adopted.lineage == call.lineage);
+        Report { cut, ..report }
     }
 
     /// `None` if there is nothing to run, or an earlier task is still running.
-    async fn run_stager_task(&self, stager: &Stager, call: &Call) -> Result<Option<Report>, OperationError> {
-        let Some(task) = call.task.clone().filter(|task| *task != Task::Status(())) else { return Ok(None) };
-        let wait_max = if stager.last_report(call).cut.is_some() { STATUS_WAIT } else { Duration::ZERO };
-        let Ok(mut tables) = timeout(wait_max, Arc::clone(&stager.tables).lock_owned()).await else {
-            return Ok(None);
+    async fn run_stager_task(self: &Arc<Self>, stager: &Arc<Stager>, call: &Call) -> Option<Report> {
+        let is_first = stager.status().hub.is_empty();
+        let wait_max = match call.task.as_ref()? {
+            Task::Status(()) if is_first => STATUS_WAIT / 2,
+            Task::Status(()) => return None,
+            Task::Follow(()) | Task::Finish(()) if stager.last_report().held.is_none() => Duration::ZERO,
+            Task::Follow(()) | Task::Finish(()) => STATUS_WAIT,
+            Task::Inspect(()) | Task::Promote(_) => TASK_WAIT / 2,
         };
-        let (bucket, suffix, lineage) = (self.stores.bucket(&call.url)?, call.suffix(), call.lineage);
-        if tables.as_ref().is_none_or(|(open, _)| *open != suffix) {
-            let (archive, _) = bucket.open(&call.archive).await?;
-            let paths = self.standby_paths(call, archive.partitions);
-            let standby = Standby::new(archive, Arc::clone(&self.node.platform().disk), paths);
-            *tables = Some((suffix.clone(), standby));
-            self.remove_standby_files(call.reserved, Some(&suffix));
-        }
-        let heartbeat = LinkStore::new(bucket.clone(), &call.hub).heartbeat(&call.owner).await?;
-        let targets = self.founding_paths(call, tables.as_ref().map_or(0, |(_, it)| it.archive.partitions));
-        let (meter, now) = (Arc::clone(&stager.status().meter), self.now());
+        let interrupt = async {
+            // Repeatedly, because other tasks may be ahead in the queue.
+            while matches!(call.task, Some(Task::Inspect(()) | Task::Promote(_))) {
+                stager.interrupt.notify_waiters();
+                tokio::time::sleep(INTERRUPT_EVERY).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        let mut slot = tokio::select! {
+            biased;
+            slot = timeout(wait_max, Arc::clone(&stager.tables).lock_owned()) => slot.ok()?,
+            () = interrupt => return None,
+        };
+        let (service, stager, call) = (Arc::clone(self), Arc::clone(stager), call.clone());
         let work = async move || {
             // After a panic or a cancellation the tables are opened again, as after a crash.
-            let Some((suffix, mut standby)) = tables.take() else { return Report::default() };
-            standby.archive.bucket = bucket;
-            let outcome = if let Task::Promote(cut) = &task {
-                report(standby.promote(cut, &targets, &meter).await.map(|()| None), None)
-            } else {
-                let is_final = task == Task::Finish(());
-                let advanced = standby.advance(heartbeat.as_ref(), is_final, now, &meter).await;
-                report(standby.cut(lineage, is_final), advanced.err())
-            };
-            *tables = Some((suffix, standby));
-            outcome
+            let mut tables = slot.take().unwrap_or_else(|| service.open_tables(&stager, &call));
+            let report = Box::pin(service.run_on_tables(&stager, &mut tables, &call)).await;
+            *slot = Some(tables);
+            report.map(|report| stager.publish(&call, report))
         };
-        let report = off_runtime(work).await;
-        *stager.status() =
-            Status { hub: call.hub.clone(), suffix, report: report.clone(), meter: Arc::default() };
-        Ok(Some(report))
+        off_runtime(work).await
+    }
+
+    /// Publishes the tables' cut before any request to the store, which may hang.
+    fn open_tables(&self, stager: &Stager, call: &Call) -> Tables {
+        let mut standby = Standby::new(Arc::clone(&self.node.platform().disk), self.journal_path(call));
+        stager.publish(call, self.inspect_tables(&mut standby, false));
+        Tables { standby, descriptor: Default::default(), heartbeat: Default::default(), kept: Vec::new() }
+    }
+
+    fn inspect_tables(&self, standby: &mut Standby, is_final: bool) -> Report {
+        let opened = standby.open(self.node.gateway().agreed().cluster_version().max(BACKUP_SINCE));
+        Report { is_unchecked: true, ..report(standby, is_final, opened.map_err(Into::into)) }
+    }
+
+    async fn run_on_tables(&self, stager: &Stager, tables: &mut Tables, call: &Call) -> Option<Report> {
+        let meter = Arc::clone(&stager.status().meter);
+        let is_final = match call.task.as_ref()? {
+            Task::Status(()) => return None,
+            Task::Inspect(()) => return Some(self.inspect_tables(&mut tables.standby, true)),
+            Task::Promote(cut) => {
+                let outcome = Box::pin(self.promote_tables(&mut tables.standby, call, cut, &meter)).await;
+                return Some(Report {
+                    is_done: outcome.is_ok(),
+                    ..report(&mut tables.standby, false, outcome)
+                });
+            }
+            Task::Follow(()) => false,
+            Task::Finish(()) => true,
+        };
+        let follow = async {
+            let upstream = self.upstream(tables, call).await?;
+            Ok::<(), OperationError>(tables.standby.advance(&upstream, is_final, self.now(), &meter).await?)
+        };
+        let outcome = tokio::select! {
+            biased;
+            () = stager.interrupt.notified() => return None,
+            outcome = Box::pin(follow) => outcome,
+        };
+        if let Some(set) = tables.standby.set().filter(|set| set.files != tables.kept) {
+            let mut kept = Vec::from_iter(set.files.iter().map(|name| self.standby_dir().join(name)));
+            kept.push(self.journal_path(call));
+            self.remove_standby_files(call.reserved, &kept);
+            tables.kept.clone_from(&set.files);
+        }
+        Some(report(&mut tables.standby, is_final, outcome))
+    }
+
+    async fn upstream(&self, tables: &mut Tables, call: &Call) -> Result<Upstream, OperationError> {
+        let (bucket, now) = (self.stores.bucket(&call.url)?, self.now());
+        let is_known = tables.descriptor.0.archive == call.archive;
+        if !is_known || has_passed(tables.descriptor.1, now, DESCRIBE_EVERY) {
+            tables.descriptor = match bucket.open(&call.archive).await {
+                Ok((_, descriptor)) => (descriptor, now),
+                // The segments may still be there, and a final cut must include them.
+                Err(error) if error.is_damage() => {
+                    (held_descriptor(&tables.standby, call).ok_or(error)?, now)
+                }
+                Err(error) => return Err(error.into()),
+            };
+        }
+        // Reads follow the owner's rhythm. The second condition covers an owner whose clock is ahead.
+        let (age, read_at) = (now.since(tables.heartbeat.0.at.into()), tables.heartbeat.1);
+        if (HEARTBEAT_DUE..HEARTBEAT_DUE * 3).contains(&age) || has_passed(read_at, now, HEARTBEAT_DUE) {
+            let read = LinkStore::new(bucket.clone(), &call.hub).heartbeat(&call.owner).await?;
+            tables.heartbeat = (read.unwrap_or_default(), now);
+        }
+        let heartbeat = Some(tables.heartbeat.0.clone()).filter(|it| it.archive == call.archive);
+        let set = self.table_set(call, tables.descriptor.0.clone());
+        Ok(Upstream { archive: archive_of(&set, bucket), set, heartbeat: heartbeat.unwrap_or_default() })
+    }
+
+    async fn promote_tables(
+        &self,
+        standby: &mut Standby,
+        call: &Call,
+        cut: &StandbyCut,
+        meter: &Meter,
+    ) -> Result<(), OperationError> {
+        let descriptor = match held_descriptor(standby, call) {
+            Some(descriptor) => descriptor,
+            None => self.stores.bucket(&call.url)?.open(&call.archive).await?.1,
+        };
+        let (targets, set) =
+            (self.founding_paths(call, descriptor.hub.partitions), self.table_set(call, descriptor));
+        let bucket = self.stores.bucket(&call.url).map_err(|why| Error::Unavailable(why.to_string()));
+        Ok(standby.promote((&set, bucket.map(|it| archive_of(&set, it))), cut, &targets, meter).await?)
+    }
+
+    fn journal_path(&self, call: &Call) -> PathBuf {
+        self.standby_dir().join(format!("hub-{}-journal", call.reserved))
     }
 
     fn standby_dir(&self) -> PathBuf {
@@ -219,11 +357,12 @@ impl BackupService {
     }
 
     /// A table file records its name up to the first dot, so that part is already the final one.
-    fn standby_paths(&self, call: &Call, partitions: u32) -> Vec<PathBuf> {
-        let moved = |path: PathBuf| {
-            self.standby_dir().join(path.file_name().unwrap_or_default()).with_extension(call.suffix())
+    fn table_set(&self, call: &Call, descriptor: Descriptor) -> TableSet {
+        let name = |path: PathBuf| {
+            path.with_extension(call.suffix()).file_name().unwrap_or_default().to_string_lossy().into_owned()
         };
-        self.founding_paths(call, partitions).into_iter().map(moved).collect()
+        let files = self.founding_paths(call, descriptor.hub.partitions).into_iter().map(name).collect();
+        TableSet { descriptor, lineage: call.lineage, files }
     }
 
     /// Each file in the standby directory, with its reserved hub id.
@@ -236,9 +375,9 @@ impl BackupService {
         files.into_iter().filter_map(with_id).collect()
     }
 
-    fn remove_standby_files(&self, reserved: u32, kept_suffix: Option<&str>) {
+    fn remove_standby_files(&self, reserved: u32, kept: &[PathBuf]) {
         for (id, path) in self.standby_files() {
-            if id == reserved && kept_suffix.is_none_or(|suffix| !path.to_string_lossy().ends_with(suffix)) {
+            if id == reserved && !kept.contains(&path) {
                 // A later survey tries again.
                 drop(self.node.platform().disk.remove(&path));
             }
@@ -261,7 +400,7 @@ impl BackupService {
             let Ok(mut tables) = stager.tables.try_lock() else { continue };
             *tables = None;
             self.links.stagers.all().remove(&id);
-            self.remove_standby_files(id, None);
+            self.remove_standby_files(id, &[]);
             // This node finished its promotion too late to become a first voter.
             let hub = stager.status().hub.clone();
             if links.iter().any(|row| row.hub == hub && row.reserved == 0 && !row.nodes.contains(&me)) {
@@ -272,10 +411,30 @@ impl BackupService {
 }
 
 /// Tables that stopped at damage in the archive are as far as they can get, and a failover may use them.
-fn report(cut: Result<Option<StandbyCut>, Error>, stopped: Option<Error>) -> Report {
-    let is_final = |error: &Error| error.is_damage() || matches!(error, Error::NoRestorePoint(_));
-    let is_done = cut.is_ok() && stopped.as_ref().is_none_or(is_final);
-    let error = stopped.or_else(|| cut.as_ref().err().cloned());
-    let error = error.map(|error| OperationError::from(error).record()).unwrap_or_default();
-    Report { cut: cut.ok().flatten(), is_done, error, transferred: Transferred::default() }
+fn report(standby: &mut Standby, is_final: bool, outcome: Result<(), OperationError>) -> Report {
+    let (cut, stopped) = (standby.cut(is_final), outcome.err());
+    let is_done = cut.is_ok() && stopped.as_ref().is_none_or(needs_snapshot);
+    let error = stopped.or_else(|| cut.clone().err().map(Into::into)).map(|error| error.record());
+    let descriptor = standby.set().map(|set| set.descriptor.clone());
+    Report {
+        held: cut.ok().flatten(),
+        descriptor,
+        is_done,
+        error: error.unwrap_or_default(),
+        ..Report::default()
+    }
+}
+
+/// Whether only a later snapshot lets a standby continue.
+pub(super) fn needs_snapshot(error: &OperationError) -> bool {
+    [&codes::BACKUP_DAMAGED, &codes::NO_RESTORE_POINT].contains(&error.code())
+}
+
+fn held_descriptor(standby: &Standby, call: &Call) -> Option<Descriptor> {
+    standby.set().map(|set| set.descriptor.clone()).filter(|it| it.archive == call.archive)
+}
+
+fn archive_of(TableSet { descriptor, .. }: &TableSet, bucket: Bucket) -> Archive {
+    let (lineage, partitions) = (descriptor.lineage, descriptor.hub.partitions);
+    Archive { bucket, id: descriptor.archive.clone(), lineage, partitions }
 }

@@ -1,0 +1,138 @@
+//! One partition of a standby: its table, and its position in the archive.
+
+use std::collections::VecDeque;
+
+use engine::id::LogId;
+use engine::partition::command::Entry;
+use engine::partition::maintenance::EntryHeader;
+use engine::time::Timestamp;
+use prost::Message;
+
+use super::journal::Chunk;
+use crate::link::Heartbeat;
+use crate::listing::Listing;
+use crate::objects::{LogEntry, Segment};
+use crate::stage::StagedTable;
+use crate::{Archive, Error};
+
+#[derive(Debug)]
+pub(super) struct Tail {
+    pub(super) partition: u32,
+    pub(super) table: StagedTable,
+    /// Applied since the last checkpoint.
+    unsaved: Vec<LogEntry>,
+    pub(super) unsaved_bytes: usize,
+    /// Starts at the entry after the last applied one, which waits for another partition.
+    pending: VecDeque<LogEntry>,
+    /// `None` until the archive was listed.
+    pub(super) next_segment: Option<u64>,
+    /// Whether the current call has found `next_segment` missing or unreadable.
+    pub(super) is_at_end: bool,
+    pub(super) through: Timestamp,
+}
+
+impl Tail {
+    pub(super) fn new(partition: u32, table: StagedTable, journal: &[Chunk]) -> Self {
+        let mut tail = Self {
+            partition,
+            table,
+            unsaved: Vec::new(),
+            unsaved_bytes: 0,
+            pending: VecDeque::new(),
+            next_segment: None,
+            is_at_end: false,
+            through: Timestamp::ZERO,
+        };
+        journal.iter().filter(|it| it.partition == partition).for_each(|chunk| tail.receive(chunk));
+        tail
+    }
+
+    pub(super) fn index(&self) -> u64 {
+        self.table.applied().index
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Reads the next segment. The position moves only after the caller has put it in the journal.
+    pub(super) async fn fetch(&mut self, archive: &Archive) -> Result<Option<Chunk>, Error> {
+        let (partition, next) = (self.partition, self.index() + 1);
+        self.is_at_end = true;
+        let first = match self.next_segment {
+            Some(first) => first,
+            None => Listing::new(archive, partition).at_or_before(next).await?.unwrap_or(next),
+        };
+        self.next_segment = Some(first);
+        let path = archive.segment_path(partition, first);
+        let Some(Segment { entries, .. }) = archive.bucket.find(&path).await? else { return Ok(None) };
+        if entries.is_empty() {
+            return Err(Error::corrupt(&path, "it has no entries"));
+        }
+        self.is_at_end = false;
+        Ok(Some(Chunk { partition, first, entries, through: self.through.into() }))
+    }
+
+    /// Queues the entries that it does not have yet.
+    pub(super) fn receive(&mut self, chunk: &Chunk) {
+        let next = self.index() + self.pending.len() as u64 + 1;
+        if chunk.first <= next {
+            let new = (chunk.first..).zip(&chunk.entries).filter(|(index, _)| *index >= next);
+            self.pending.extend(new.map(|(_, entry)| entry.clone()));
+            self.through = self.through.max(chunk.through.into());
+        }
+    }
+
+    /// Applies entries up to `last`, or until one depends on more than `applied`, the index of each partition.
+    pub(super) fn apply(&mut self, applied: &[u64], last: u64, cluster_version: u32) -> Result<(), Error> {
+        while let Some(LogEntry { term, data }) = self.pending.front().cloned() {
+            let (partition, index, bytes) = (self.partition, self.index() + 1, data.len());
+            let name = || format!("with entry {index} of partition {partition}");
+            let header = EntryHeader::decode(&data[..]).map_err(|why| Error::corrupt(&name(), why))?;
+            let waits = header
+                .dependency()
+                .is_some_and(|(peer, needed)| applied.get(peer.0 as usize).is_some_and(|has| *has < needed));
+            if waits || index > last {
+                break;
+            }
+            let entry = (!data.is_empty()).then(|| Entry::decode(data)).transpose();
+            let entry = entry.map_err(|why| Error::corrupt(&name(), why))?;
+            if entry.as_ref().is_some_and(|entry| entry.cluster_version > cluster_version) {
+                return Err(Error::Newer(name()));
+            }
+            self.table.replay(LogId { term, index }, entry.as_ref())?;
+            self.unsaved.extend(self.pending.pop_front());
+            self.unsaved_bytes += bytes;
+        }
+        Ok(())
+    }
+
+    /// Whether the owner has reported entries that the table lacks.
+    pub(super) fn is_behind(&self, owner: &Heartbeat) -> bool {
+        let at = self.partition as usize;
+        owner.indexes.get(at).max(owner.archived.get(at)).is_some_and(|index| *index > self.index())
+    }
+
+    /// Advances the time through which the table is known to be complete.
+    pub(super) fn confirm(&mut self, owner: &Heartbeat) {
+        self.through = self.through.max(owner.confirms(self.partition as usize, self.index()));
+    }
+
+    pub(super) fn checkpoint(&mut self) -> Result<(), Error> {
+        if !self.unsaved.is_empty() {
+            self.table.flush()?;
+            (self.unsaved, self.unsaved_bytes) = (Vec::new(), 0);
+        }
+        Ok(())
+    }
+
+    /// What the journal must keep.
+    pub(super) fn beyond_checkpoint(&self) -> Chunk {
+        Chunk {
+            partition: self.partition,
+            first: self.index() + 1 - self.unsaved.len() as u64,
+            entries: self.unsaved.iter().chain(&self.pending).cloned().collect(),
+            through: self.through.into(),
+        }
+    }
+}
