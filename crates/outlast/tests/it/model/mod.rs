@@ -15,6 +15,7 @@ mod store;
 mod world;
 
 use std::sync::Mutex;
+use std::time::Instant;
 
 use self::plan::Plan;
 use self::world::World;
@@ -68,11 +69,10 @@ fn seeded_operations_agree_with_the_model() {
                 while let Some(seed) = next() {
                     let plan = Plan::generate(seed);
                     let operations = Vec::from_iter(plan.steps.iter().map(|it| it.operation));
+                    let (topology, began) = (plan.topology, Instant::now());
                     let failure = run_seed(seed, plan);
-                    eprintln!(
-                        "seed {seed} {}: {operations:?}",
-                        if failure.is_some() { "FAILED" } else { "passed" }
-                    );
+                    let result = if failure.is_some() { "FAILED" } else { "passed" };
+                    eprintln!("seed {seed} {result} in {:.0?}: {topology:?} {operations:?}", began.elapsed());
                     failures.lock().unwrap().extend(failure.map(|why| format!("seed {seed}: {why:.500}")));
                 }
             });

@@ -21,7 +21,12 @@ const SETTINGS: Settings = &[
     ("OUTLAST_STORAGE__STALL_AFTER", "2m"),
     ("OUTLAST_SERVING__LEASE", "6s"),
     ("OUTLAST_SERVING__RENEW", "1s"),
+    ("AWS_ACCESS_KEY_ID", "model"),
     ("AWS_SECRET_ACCESS_KEY", "secret"),
+    // A seed makes thousands of store requests. Signatures and wake-ups across threads are a third of their cost.
+    ("AWS_SKIP_SIGNATURE", "true"),
+    ("TOKIO_WORKER_THREADS", "1"),
+    ("AWS_MAX_ATTEMPTS", "2"),
     ("AWS_REGION", "us-east-1"),
     // Saves each process from parsing the system's CA certificates.
     ("SSL_CERT_FILE", "/dev/null"),
@@ -36,7 +41,7 @@ pub(super) struct Node {
 }
 
 pub(super) struct Cluster {
-    /// Also its access key.
+    /// Also its user agent.
     pub(super) name: String,
     pub(super) nodes: Vec<Node>,
     directory: PathBuf,
@@ -56,7 +61,7 @@ impl Cluster {
         // The caller's environment may name a real store, credentials or a proxy.
         command.env_clear().envs(std::env::var("MODEL_BUG").ok().map(|bug| ("INJECT_SEEDED_BUG", bug)));
         command.args(line.split_whitespace()).current_dir(&self.directory).envs(SETTINGS.iter().copied());
-        command.env("AWS_ENDPOINT", format!("http://{}", self.store)).env("AWS_ACCESS_KEY_ID", &self.name);
+        command.env("AWS_ENDPOINT", format!("http://{}", self.store)).env("AWS_USER_AGENT", &self.name);
         command
     }
 

@@ -1,4 +1,4 @@
-//! An S3 bucket in memory that fails on request. It identifies a cluster by its access key.
+//! An S3 bucket in memory that fails on request. It identifies a cluster by its user agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -6,6 +6,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
 
 pub(super) const URL: &str = "s3://bucket";
 /// Ends a fault of all clusters, because an operation may wait for the store. No check depends on the duration.
@@ -23,14 +25,14 @@ pub(super) enum Fault {
 
 enum Scope {
     AllUntil(Instant),
-    /// Requests whose head contains this text.
-    Credential(String),
+    Cluster(String),
 }
 
 #[derive(Default)]
 struct Bucket {
     objects: BTreeMap<String, Vec<u8>>,
     fault: Option<(Fault, Scope)>,
+    log: Vec<(Timestamp, String)>,
     is_closed: bool,
 }
 
@@ -61,8 +63,7 @@ impl Store {
 
     /// Replaces the fault by one that affects only this cluster, and does not end by itself.
     pub(super) fn set_fault_of(&self, cluster: &str, fault: Option<Fault>) {
-        self.bucket.lock().unwrap().fault =
-            fault.map(|it| (it, Scope::Credential(format!("Credential={cluster}/"))));
+        self.bucket.lock().unwrap().fault = fault.map(|it| (it, Scope::Cluster(cluster.to_owned())));
     }
 
     pub(super) fn keys(&self) -> Vec<String> {
@@ -73,14 +74,16 @@ impl Store {
         self.bucket.lock().unwrap().objects.remove(key);
     }
 
-    /// Writes the objects as a directory store.
+    /// Writes the objects as a directory store, and the requests beside it.
     pub(super) fn save(&self, directory: &Path) -> std::io::Result<()> {
         for (key, content) in &self.bucket.lock().unwrap().objects {
             let path = directory.join(key);
             std::fs::create_dir_all(path.parent().unwrap())?;
             std::fs::write(path, content)?;
         }
-        Ok(())
+        let bucket = self.bucket.lock().unwrap();
+        let lines = bucket.log.iter().map(|(at, line)| format!("{at:.6} {line}"));
+        std::fs::write(directory.with_extension("log"), String::from_iter(lines))
     }
 }
 
@@ -92,24 +95,40 @@ impl Drop for Store {
     }
 }
 
+#[derive(Default)]
+struct Request {
+    line: String,
+    cluster: String,
+    is_create: bool,
+    body: Vec<u8>,
+}
+
 /// Answers requests until the connection closes.
 fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
-    let mut reader = BufReader::new(stream);
+    let (mut reader, mut header) = (BufReader::new(stream), String::new());
     loop {
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            reader.read_line(&mut head).ok().filter(|count| *count > 0)?;
+        let mut request = Request::default();
+        reader.read_line(&mut request.line).ok()?;
+        loop {
+            header.clear();
+            reader.read_line(&mut header).ok().filter(|count| *count > 0)?;
+            if let Some(length) = header.strip_prefix("content-length: ") {
+                request.body = vec![0; length.trim_end().parse().ok()?];
+            } else if let Some(name) = header.strip_prefix("user-agent: ") {
+                request.cluster.push_str(name.trim_end());
+            } else if header == "\r\n" {
+                break;
+            }
+            request.is_create |= header.starts_with("if-none-match: *");
         }
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-        let mut body = vec![0; length.unwrap_or(0)];
-        reader.read_exact(&mut body).ok()?;
-        let (status, body) = bucket.lock().unwrap().respond(&head, body);
-        let mut response = format!(
-            "HTTP/1.1 {status} \r\nETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nContent-Length: {}\r\n\r\n",
-            body.len()
-        )
-        .into_bytes();
-        if !head.starts_with("HEAD") {
+        reader.read_exact(&mut request.body).ok()?;
+        let (status, body) = bucket.lock().unwrap().respond(&request);
+        let Request { line, cluster, .. } = &request;
+        bucket.lock().unwrap().log.push((Timestamp::now(), format!("{cluster} {status} {line}")));
+        let mut response =
+            format!("HTTP/1.1 {status} \r\nETag: \"1\"\r\nContent-Length: {}\r\n\r\n", body.len())
+                .into_bytes();
+        if !line.starts_with("HEAD") {
             response.extend(body);
         }
         stream.write_all(&response).ok()?;
@@ -117,14 +136,14 @@ fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
 }
 
 impl Bucket {
-    fn respond(&mut self, head: &str, body: Vec<u8>) -> (u16, Vec<u8>) {
-        let mut words = head.split(' ');
+    fn respond(&mut self, Request { line, cluster, is_create, body }: &Request) -> (u16, Vec<u8>) {
+        let mut words = line.split(' ');
         let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let key = path.strip_prefix("/bucket/").unwrap_or_default();
         let fault = self.fault.as_ref().filter(|(_, scope)| match scope {
             Scope::AllUntil(end) => Instant::now() < *end,
-            Scope::Credential(text) => head.contains(text.as_str()),
+            Scope::Cluster(name) => name == cluster,
         });
         let status = match (method, fault.map(|it| it.0)) {
             (_, Some(Fault::Outage)) => 503,
@@ -133,13 +152,13 @@ impl Bucket {
                 return self.objects.get(key).map_or((404, Vec::new()), |it| (200, it.clone()));
             }
             (_, Some(Fault::ReadOnly)) => 403,
-            ("PUT", _) if head.contains("if-none-match: *") && self.objects.contains_key(key) => 412,
-            ("PUT", fault) => match (self.objects.insert(key.to_owned(), body), fault) {
+            ("PUT", _) if *is_create && self.objects.contains_key(key) => 412,
+            ("PUT", fault) => match (self.objects.insert(key.to_owned(), body.clone()), fault) {
                 (None, Some(Fault::LostReplies)) => 500,
                 _ => 200,
             },
             ("DELETE", _) => self.objects.remove(key).map_or(404, |_| 204),
-            ("POST", _) => return (200, self.delete_many(&String::from_utf8_lossy(&body)).into_bytes()),
+            ("POST", _) => return (200, self.delete_many(&String::from_utf8_lossy(body)).into_bytes()),
             _ => 501,
         };
         (status, Vec::new())
