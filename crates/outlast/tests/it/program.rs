@@ -7,13 +7,11 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// Timeout for every step, generous for busy machines.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
-/// More unread lines than any test program produces.
-const LINES_WAITING_MAX: usize = 1 << 20;
 
 /// A running program.
 #[derive(Debug)]
@@ -187,7 +185,8 @@ impl Drop for Program {
 }
 
 fn read(from: PipeReader) -> Receiver<String> {
-    let (send, lines) = sync_channel(LINES_WAITING_MAX);
+    #[expect(clippy::disallowed_methods, reason = "a bounded channel allocates all its slots at once")]
+    let (send, lines) = channel();
     std::thread::spawn(move || {
         for line in BufReader::new(from).split(b'\n').map_while(Result::ok) {
             if send.send(String::from_utf8_lossy(&line).into_owned()).is_err() {
