@@ -7,14 +7,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::client::{is_store_error, is_unavailable, items, text, time};
+use super::client::{items, text, time};
 use super::history::Ids;
 use super::world::{RivalKind, World};
 use crate::until::until_with_backoff;
 
 const DIFF: &str = "hubs/orders/backup/diff";
-/// Enough to reach both partitions almost always.
-const RIVAL_WRITES: usize = 5;
 
 /// A time within a listed range.
 #[derive(Debug, Clone)]
@@ -32,6 +30,7 @@ impl World {
         self.history.live().assert_state("the live hub", &state, Timestamp::MAX, Timestamp::MAX);
         self.check_rpo(&state);
         self.check_listed(&state);
+        self.check_standby();
     }
 
     /// The status may rely on an earlier look at the store, so it gets time to notice a lost object. The list gets none.
@@ -90,24 +89,16 @@ impl World {
         } else if rival.cluster.has_quorum() {
             let (client, kind, branch) = (rival.cluster.client(), rival.kind, rival.branch);
             if !is_prompted {
-                client.wait_for("hubs/orders/backup", &|it| {
-                    items(&it["hubs"][0]["freezes"]).contains(&json!("superseded"))
+                until_with_backoff(|| match client.send("GET hubs/orders/backup", &Value::Null) {
+                    Ok(it) if items(&it["hubs"][0]["freezes"]).contains(&json!("superseded")) => Ok(()),
+                    // A link has retired its hub.
+                    Err(it) if it["status"] == 404 || it["code"] == "OL-6030" => Ok(()),
+                    Ok(it) | Err(it) => Err(format!("the {kind:?} is not superseded: {it}")),
                 });
             }
-            // This reads the store, whether it succeeds or not.
-            until_with_backoff(|| match client.task("hubs/orders/backup/create", &Value::Null) {
-                Err(problem) if is_unavailable(&problem) || is_store_error(&problem) => {
-                    Err(problem.to_string())
-                }
-                _ => Ok(()),
-            });
+            client.read_store();
             drop(client.send("POST hubs/orders/thaw", &Value::Null));
-            for _ in 0..RIVAL_WRITES {
-                assert!(
-                    !self.write_to_rival(),
-                    "two writers: the {kind:?} accepts writes after reading the store"
-                );
-            }
+            self.assert_refuses(&client, &format!("the {kind:?}"));
             if kind == RivalKind::FormerOwner {
                 let (branch, state) = (&self.history.branches[branch], client.instances("orders"));
                 branch.assert_state("the former owner", &state, Timestamp::MAX, Timestamp::MAX);
@@ -136,7 +127,10 @@ impl World {
     fn list_points(&mut self) {
         let list = self.must("backup list", &|it| it.send("GET hubs/orders/backup/archives", &Value::Null));
         self.listed.clear();
-        for branch in &self.history.branches {
+        for archive in items(&list["archives"]).iter().filter(|it| !items(&it["ranges"]).is_empty()) {
+            self.history.recognize(text(&archive["archive"]));
+        }
+        for branch in self.history.all() {
             let archives = items(&list["archives"]).iter().filter(|it| it["archive"] == branch.archive);
             let ranges: Vec<_> = archives
                 .flat_map(|it| items(&it["ranges"]))
@@ -156,9 +150,6 @@ impl World {
             self.listed
                 .extend(ranges.iter().flat_map(|it| [point(*it.start(), true), point(*it.end(), true)]));
         }
-        for archive in items(&list["archives"]).iter().filter(|it| !items(&it["ranges"]).is_empty()) {
-            self.history.of(text(&archive["archive"]));
-        }
     }
 
     /// Selects a point by its time alone, unless another branch may have been live then.
@@ -171,7 +162,8 @@ impl World {
         let at = point.at.to_string();
         let is_shadowed =
             self.history.branches.iter().any(|it| it.archive != point.archive && it.live.contains(&point.at));
-        if is_shadowed || self.check_source(&json!({"at": at}), live) != point.archive {
+        let is_fork = self.history.forks.iter().any(|it| it.archive == point.archive);
+        if is_shadowed || is_fork || self.check_source(&json!({"at": at}), live) != point.archive {
             self.check_source(&json!({"at": at, "archive": point.archive}), live);
         }
     }

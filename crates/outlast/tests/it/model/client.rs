@@ -82,6 +82,14 @@ impl Client {
         Ok(task)
     }
 
+    /// Runs `backup create`, which reads the store whether it succeeds or not.
+    pub(super) fn read_store(&self) {
+        until_with_backoff(|| match self.task("hubs/orders/backup/create", &Value::Null) {
+            Err(problem) if is_unavailable(&problem) || is_store_error(&problem) => Err(problem.to_string()),
+            _ => Ok(()),
+        });
+    }
+
     pub(super) fn instances(&self, hub: &str) -> Ids {
         ids(&self.get(&format!("hubs/{hub}/instances?limit=1000"))["instances"])
     }
@@ -93,7 +101,7 @@ pub(super) fn is_unavailable(problem: &Value) -> bool {
 }
 
 pub(super) fn is_store_error(problem: &Value) -> bool {
-    problem["code"] == "OL-6003" || problem["code"] == "OL-6004"
+    ["OL-6003", "OL-6004", "OL-6031"].iter().any(|code| problem["code"] == *code)
 }
 
 fn append_to(path: &Path) -> File {

@@ -16,7 +16,7 @@ pub(super) struct Write {
     pub(super) acknowledged: Option<Timestamp>,
 }
 
-/// The hub from one creation, restore or recovery to the next. Each branch has its own archive.
+/// The hub from one creation, restore, recovery or move to the next. Each branch has its own archive.
 pub(super) struct Branch {
     pub(super) archive: String,
     /// The instances that it started with.
@@ -28,6 +28,8 @@ pub(super) struct Branch {
     pub(super) backed_up: Timestamp,
     /// The points that `backup create` has returned since the store last lost an object of the archive.
     pub(super) created: Vec<Timestamp>,
+    /// Whether its archive has lost an object, or a disk copy has tried to continue it.
+    pub(super) is_disturbed: bool,
 }
 
 impl Branch {
@@ -39,6 +41,7 @@ impl Branch {
             live: Timestamp::MAX..Timestamp::MAX,
             backed_up: Timestamp::MIN,
             created: Vec::new(),
+            is_disturbed: false,
         }
     }
 
@@ -66,7 +69,11 @@ impl Branch {
 pub(super) struct History {
     /// Oldest first. The last one is live.
     pub(super) branches: Vec<Branch>,
-    /// The writes that the last restore or recovery discarded, for which a replay must account.
+    /// The branches of disk copies that lost. Each may get an archive, and none was ever the only live branch.
+    pub(super) forks: Vec<Branch>,
+    /// The receipt of the failover that started the live branch.
+    pub(super) failover: Option<u64>,
+    /// The writes that the last restore, recovery or failover discarded, for which a replay must account.
     pub(super) rolled_back: Ids,
     /// Whether something has happened that may have kept part of a log out of the store.
     pub(super) may_lack_log: bool,
@@ -81,8 +88,17 @@ impl History {
         self.branches.last_mut().unwrap()
     }
 
+    /// The index of the live branch.
+    pub(super) fn index(&self) -> usize {
+        self.branches.len() - 1
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Branch> {
+        self.branches.iter().chain(&self.forks)
+    }
+
     pub(super) fn find(&self, archive: &str) -> Option<&Branch> {
-        self.branches.iter().find(|it| it.archive == archive)
+        self.all().find(|it| it.archive == archive)
     }
 
     #[track_caller]
@@ -90,9 +106,20 @@ impl History {
         self.find(archive).unwrap_or_else(|| panic!("no hub has reported archive {archive} as its own"))
     }
 
+    /// A listed archive belongs to a known branch, or else to the last disk copy.
+    pub(super) fn recognize(&mut self, archive: &str) {
+        if self.find(archive).is_none()
+            && let Some(fork) = self.forks.last_mut().filter(|it| it.archive.is_empty())
+        {
+            fork.archive.push_str(archive);
+        }
+        self.of(archive);
+    }
+
     /// Continues from `state` on a new branch.
     pub(super) fn branch(&mut self, state: Ids) {
         self.rolled_back = &self.branches.last().map(Branch::acknowledged).unwrap_or_default() - &state;
+        self.failover = None;
         self.branches.push(Branch::new(state));
     }
 }

@@ -1,11 +1,13 @@
-//! Model-based test of backup, restore and recovery: seeded operations on real clusters that share a faulty store.
+//! Model-based test of backup, restore, recovery and links: seeded operations on real clusters that share a faulty store.
 //!
-//! `plan` turns a seed into steps. `operations`, `restores` and `recoveries` run them on a `world`, and `checks` compares
-//! the result with `history`, the model. `docs/contributing/testing.md` lists the `MODEL_*` variables.
+//! `plan` turns a seed into steps. `operations`, `restores`, `recoveries`, `copies` and `links` run them on a `world`,
+//! and `checks` compares the result with `history`, the model. `docs/contributing/testing.md` lists the `MODEL_*` variables.
 
 mod checks;
 mod client;
+mod copies;
 mod history;
+mod links;
 mod nodes;
 mod operations;
 mod plan;

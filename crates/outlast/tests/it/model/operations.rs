@@ -1,21 +1,19 @@
 //! Writes, backups, replays, and the faults that need no restore or recovery.
 
-use std::process::Command;
-
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::client::{Client, Reply, is_unavailable, items, text, time};
 use super::history::{Ids, Write};
 use super::plan::Topology;
-use super::store::URL;
-use super::world::{Rival, RivalKind, World};
-use crate::program::Program;
+use super::world::{RivalKind, World};
 
 const START: &str = "POST hubs/orders/instances";
+/// Enough to reach both partitions almost always.
+const REFUSED_WRITES: usize = 5;
 
 /// Accepts the status with which a request is refused if an earlier, unconfirmed attempt took effect.
-fn call_once(client: &Client, request: &str, body: &Value, repeated: u16) -> Reply {
+pub(super) fn call_once(client: &Client, request: &str, body: &Value, repeated: u16) -> Reply {
     match client.send(request, body) {
         Err(problem) if is_unavailable(&problem) => {
             client.call(request, body).or_else(|it| if it["status"] == repeated { Ok(it) } else { Err(it) })
@@ -31,8 +29,12 @@ impl World {
             hub["replicas"] = json!(1);
         }
         self.must("hub create", &|it| call_once(it, "POST hubs", &hub, 409));
-        self.must("backup enable", &|it| it.send("PUT hubs/orders/backup", &json!({"to": URL})));
+        self.enable_backup();
         self.history.branch(Ids::new());
+    }
+
+    pub(super) fn enable_backup(&self) {
+        self.must("backup enable", &|it| it.send("PUT hubs/orders/backup", &json!({"to": self.url()})));
     }
 
     pub(super) fn remove_hub(&self, hub: &str) {
@@ -63,17 +65,42 @@ impl World {
         self.note(format!("  wrote {}", written.join(" ")));
     }
 
+    /// Sends one write. Returns it unless it was certainly refused.
+    pub(super) fn send_write(&mut self, client: &Client) -> Option<(String, Write)> {
+        let (id, sent) = (self.new_name("r"), Timestamp::now());
+        let reply = client.send(START, &json!({"name": "order", "id": id}));
+        let write = Write { sent, acknowledged: reply.is_ok().then(Timestamp::now) };
+        reply.as_ref().err().is_none_or(is_unavailable).then_some((id, write))
+    }
+
+    /// Returns whether a cluster that has this branch acknowledged a write.
+    pub(super) fn try_write(&mut self, client: &Client, branch: usize) -> bool {
+        let Some((id, write)) = self.send_write(client) else { return false };
+        self.history.branches[branch].writes.insert(id, write);
+        write.acknowledged.is_some()
+    }
+
     /// Returns whether the rival acknowledged a write.
     pub(super) fn write_to_rival(&mut self) -> bool {
-        let (id, sent) = (self.new_name("r"), Timestamp::now());
         let rival = self.rival.as_ref().unwrap();
-        let reply = rival.cluster.client().send(START, &json!({"name": "order", "id": id}));
-        // The writes of a copy fork its archive.
-        let acknowledged = (reply.is_ok() && rival.kind != RivalKind::DiskCopy).then(Timestamp::now);
-        if reply.as_ref().err().is_none_or(is_unavailable) {
-            self.history.branches[rival.branch].writes.insert(id, Write { sent, acknowledged });
+        let (client, kind, branch) = (rival.cluster.client(), rival.kind, rival.branch);
+        if kind != RivalKind::DiskCopy {
+            return self.try_write(&client, branch);
         }
-        reply.is_ok()
+        let Some((id, write)) = self.send_write(&client) else { return false };
+        // A copy may continue an archive that its owner has left.
+        if branch != self.history.index() {
+            self.history.branches[branch].writes.insert(id.clone(), Write { acknowledged: None, ..write });
+        }
+        self.history.forks.last_mut().unwrap().writes.insert(id, write);
+        write.acknowledged.is_some()
+    }
+
+    pub(super) fn assert_refuses(&mut self, client: &Client, who: &str) {
+        for _ in 0..REFUSED_WRITES {
+            let acknowledged = self.send_write(client).and_then(|(_, write)| write.acknowledged);
+            assert!(acknowledged.is_none(), "two writers: {who} accepts writes after reading the store");
+        }
     }
 
     pub(super) fn back_up(&mut self, query: &str) {
@@ -90,11 +117,11 @@ impl World {
         live.created.push(time(&point["at"]));
     }
 
-    /// A replay brings back all that the last restore or recovery discarded, or reports that it is incomplete.
+    /// A replay brings back all that the last restore, recovery or failover discarded, or reports that it is incomplete.
     pub(super) fn replay(&mut self) {
         let (sent, before) = (Timestamp::now(), self.history.live().acknowledged());
-        let task = match self.attempt("backup replay", &|it| it.task("hubs/orders/backup/replay", &json!({})))
-        {
+        let request = json!({"failover": self.history.failover});
+        let task = match self.attempt("backup replay", &|it| it.task("hubs/orders/backup/replay", &request)) {
             // A recovery that cannot have lost anything leaves nothing to replay.
             Err(problem)
                 if problem["code"] == "OL-6011"
@@ -116,10 +143,7 @@ impl World {
         }
         for command in items(&receipt["commands"]) {
             let id = text(&command["id"]);
-            assert!(
-                self.history.branches.iter().any(|it| it.writes.contains_key(id)),
-                "{id} was never written"
-            );
+            assert!(self.history.all().any(|it| it.writes.contains_key(id)), "{id} was never written");
             let is_confirmed = ["applied", "present"].contains(&text(&command["outcome"]));
             assert!(!is_confirmed || state.contains(id), "the hub lacks a replayed write: {command}");
             if !before.contains(id) && (is_confirmed || command["outcome"] == "unknown") {
@@ -144,18 +168,9 @@ impl World {
         self.history.may_lack_log = true;
         self.history.branches[index].backed_up = Timestamp::MIN;
         self.history.branches[index].created.clear();
+        self.history.branches[index].is_disturbed = true;
         self.check_after_damage();
         self.back_up("");
-    }
-
-    pub(super) fn crash(&mut self) {
-        self.owner.kill();
-        let cluster = self.new_cluster();
-        let paths = [&self.owner, &cluster].map(|it| self.scratch.join(&it.nodes[0].name));
-        Program::start(Command::new("cp").arg("-Rp").args(paths)).succeeded();
-        let branch = self.history.branches.len() - 1;
-        self.disk_copy = Some(Rival { cluster, kind: RivalKind::DiskCopy, branch });
-        self.owner.start();
     }
 
     /// The rival may accept writes until it has read the store.

@@ -48,8 +48,31 @@ pub(super) enum Operation {
     ReturnNode,
     /// Starts the former owner, or the nodes that a recovery declared dead.
     ReturnCluster,
-    /// Starts the disk copy as a second cluster, after the hub has moved on to another archive.
+    /// Starts the disk copy as a second cluster.
     ReturnCopy,
+    /// Kills a standalone node, and starts it together with a copy of its disk.
+    RaceCopy,
+    /// A new cluster becomes the standby.
+    Link,
+    /// `link delete` on either side.
+    Unlink,
+    SwitchOver,
+    /// The owner is killed, and the standby takes over.
+    FailOver,
+    /// The same while the owner keeps running.
+    Depose,
+    /// `link delete --force` on an owner that cannot reach the store.
+    ForceDelete,
+    /// The same, followed by a failover.
+    SplitBrain,
+    /// The backup of a linked hub moves to another bucket.
+    MoveBackup,
+    /// The standby takes over without the owner and the store. Then the store returns.
+    LoseStore,
+    /// The same, but the store stays away, and the backup moves to another bucket.
+    LoseRegion,
+    /// The owner that a failover replaced returns, with its store.
+    ReturnOwner,
 }
 
 /// Some writes and then an operation, both under the same store fault.
@@ -64,6 +87,8 @@ pub(super) struct Step {
 pub(super) struct Plan {
     pub(super) topology: Topology,
     pub(super) steps: Vec<Step>,
+    /// Whether it may use links, and copies of a current archive. Seeds with an odd tens digit do.
+    has_links: bool,
 }
 
 impl Plan {
@@ -74,7 +99,7 @@ impl Plan {
             3 => Topology::SingleCopy,
             _ => Topology::Standalone,
         };
-        let mut plan = Self { topology, steps: Vec::new() };
+        let mut plan = Self { topology, steps: Vec::new(), has_links: seed % 20 >= 10 };
         for _ in 0..rng.random_range(5..=15) {
             let operation = plan.weights().choose_weighted(&mut rng, |it| it.1).unwrap().0;
             let faults = [Fault::Outage, Fault::ReadOnly, Fault::LostReplies];
@@ -94,31 +119,61 @@ impl Plan {
     fn weights(&self) -> Vec<(Operation, u32)> {
         use Operation::*;
         let is_standalone = self.topology == Topology::Standalone;
-        let has_three = !is_standalone && !self.ran_since(&[RestoreCluster, TakeOver, RecoverCluster], &[]);
+        let failovers = [FailOver, Depose, SplitBrain, LoseStore, LoseRegion];
+        let restores = [RestoreCluster, TakeOver];
+        let departures = [&failovers[..], &restores, &[RecoverCluster, SwitchOver]].concat();
+        let has_three = !is_standalone && !self.ran_since(&departures, &[]);
         let is_node_down = self.ran_since(&[LoseNode, RecoverPartitions], &[ReturnNode]);
         // Three nodes are expensive, so such a cluster loses one before it is given up.
         let may_move = !has_three || self.ran_since(&[LoseNode, RecoverPartitions], &[]);
-        let rollbacks = [Replace, RestoreCluster, TakeOver, FailBack, RecoverPartitions, RecoverCluster];
-        let has_old_copy = self.ran_since(&[Crash], &[ReturnCopy])
-            && (self.ran_since(&rollbacks, &[Crash]) || self.ran_since(&[Recreate], &[Crash]));
+        let rollbacks =
+            [&failovers[..], &restores, &[Replace, FailBack, RecoverPartitions, RecoverCluster]].concat();
+        let has_copy = self.ran_since(&[Crash], &[ReturnCopy, MoveBackup, LoseRegion])
+            && (self.has_links
+                || self.ran_since(&rollbacks, &[Crash])
+                || self.ran_since(&[Recreate], &[Crash]));
+        let is_linked = self.ran_since(&[Link], &[Unlink, RestoreCluster]);
+        let is_owner_away = self.ran_since(&[FailOver, LoseStore, LoseRegion], &[ReturnOwner, Unlink]);
+        let has_standby = is_linked && !is_owner_away;
+        let has_rival = self
+            .ran_since(&[RestoreCluster, TakeOver, RecoverCluster], &[ReturnCluster, MoveBackup, LoseRegion])
+            || (!is_linked && self.ran_since(&[FailOver, LoseStore], &[ReturnOwner, ReturnCluster, Link]));
+        let may_fail_back = self.ran_since(&restores, &[ReturnCopy, RaceCopy])
+            && !self.ran_since(&[Link], &[Unlink])
+            && self.ran_since(&restores, &[Link]);
+        let may_replay =
+            self.ran_since(&rollbacks, &[Recreate, Replay, SwitchOver, MoveBackup, RaceCopy, Unlink]);
+        let has_store = !self.ran_since(&[LoseRegion], &[ReturnOwner]);
         let table = [
             (Write, 2, true),
             (Snapshot, 2, true),
-            (Replace, 6, true),
+            (Replace, 6, !is_linked),
             (RestoreCopy, 1, true),
-            (RestoreCluster, 2, may_move),
-            (TakeOver, 1, may_move),
-            (FailBack, 2, self.ran_since(&[RestoreCluster, TakeOver], &[ReturnCopy])),
-            (Replay, 7, self.ran_since(&rollbacks, &[Recreate, Replay])),
-            (Recreate, 2, true),
+            (RestoreCluster, 2, may_move && !is_owner_away),
+            (TakeOver, 1, may_move && !is_linked),
+            (FailBack, 2, may_fail_back),
+            (Replay, 7, may_replay && has_store),
+            (Recreate, 2, !is_linked),
             (LoseObject, 2, true),
-            (Crash, 2, is_standalone),
+            (Crash, if self.has_links { 4 } else { 2 }, is_standalone),
             (LoseNode, 30, has_three && !is_node_down && self.topology == Topology::Replicated),
             (RecoverPartitions, 30, has_three && !is_node_down && self.topology == Topology::SingleCopy),
             (RecoverCluster, 10, has_three),
             (ReturnNode, 4, has_three && is_node_down),
-            (ReturnCluster, 6, self.ran_since(&[RestoreCluster, TakeOver, RecoverCluster], &[ReturnCluster])),
-            (ReturnCopy, 6, has_old_copy),
+            (ReturnCluster, 6, has_rival),
+            (ReturnCopy, 6, has_copy),
+            (RaceCopy, 3, self.has_links && is_standalone && !is_linked),
+            (Link, 20, self.has_links && !is_linked),
+            (Unlink, 2, is_linked && has_store),
+            (SwitchOver, 6, has_standby),
+            (FailOver, 4, has_standby),
+            (Depose, 2, has_standby),
+            (ForceDelete, 2, has_standby),
+            (SplitBrain, 2, has_standby),
+            (MoveBackup, 2, has_standby),
+            (LoseStore, 3, has_standby),
+            (LoseRegion, 3, has_standby),
+            (ReturnOwner, 20, is_owner_away),
         ];
         table.map(|(operation, weight, is_possible)| (operation, if is_possible { weight } else { 0 })).into()
     }

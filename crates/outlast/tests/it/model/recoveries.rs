@@ -80,8 +80,7 @@ impl World {
         let name = survivor.name.clone();
         cluster.nodes = std::mem::replace(&mut self.owner.nodes, vec![survivor]);
         let dead = format!("{},{}", cluster.nodes[0].name, cluster.nodes[1].name);
-        self.rival =
-            Some(Rival { cluster, kind: RivalKind::DeadMajority, branch: self.history.branches.len() - 1 });
+        self.rival = Some(Rival { cluster, kind: RivalKind::DeadMajority, branch: self.history.index() });
         self.note(format!("  {name} survives"));
         let plan =
             format!("cluster recover plan --data {name} --dead {dead} --accept-single-copy --out plan.json");
@@ -113,7 +112,9 @@ impl World {
         let path = format!("recoveries/{}", job["id"]);
         let (receipt, state) = (client.get(&path), client.instances("orders"));
         self.check_receipt(&receipt, before, &state);
-        let decision = if self.pick(3) == 0 && is_running(&receipt) { "restore" } else { "keep" };
+        // A linked hub cannot be replaced.
+        let may_restore = is_running(&receipt) && self.standby.is_none();
+        let decision = if self.pick(3) == 0 && may_restore { "restore" } else { "keep" };
         self.note(format!("  data loss is {}; {decision}", receipt["data_loss"]));
         let request = json!({"decision": decision, "accept_single_copy": true});
         self.must("recovery decide", &|client| match client.get(&path) {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::client::{Client, Reply, ids, items, text};
 use super::history::Ids;
 use super::nodes::Cluster;
-use super::store::{Fault, URL};
+use super::store::Fault;
 use super::world::{Rival, RivalKind, World};
 
 const THAW: &str = "POST hubs/orders/thaw?accept_single_copy=true&attest_source_dead=true";
@@ -85,8 +85,7 @@ impl World {
     /// Makes `cluster` the owner, and the owner its rival.
     fn move_to(&mut self, cluster: Cluster) {
         let cluster = std::mem::replace(&mut self.owner, cluster);
-        self.rival =
-            Some(Rival { cluster, kind: RivalKind::FormerOwner, branch: self.history.branches.len() - 1 });
+        self.rival = Some(Rival { cluster, kind: RivalKind::FormerOwner, branch: self.history.index() });
         self.history.may_lack_log = true;
         self.owner.start();
     }
@@ -99,7 +98,7 @@ impl World {
         if self.pick(2) == 0 || !source["archive"].is_null() {
             source = json!({});
         }
-        let (_, state) = self.restore("cluster", &json!({"from": URL, "at": source["at"]}), &source);
+        let (_, state) = self.restore("cluster", &json!({"from": self.url(), "at": source["at"]}), &source);
         let source = self.pick_source();
         if self.pick(3) == 0 { self.replace_from(&source).1 } else { state }
     }
@@ -108,6 +107,7 @@ impl World {
         self.owner.kill();
         let state = self.restore_elsewhere();
         self.thaw(state);
+        self.abandon_standby();
     }
 
     /// The source accepts a write after the restore. If it has uploaded that, the thaw must need `force`.

@@ -1,4 +1,4 @@
-//! An S3 bucket in memory that fails on request. It identifies a cluster by its user agent.
+//! An S3 server in memory that fails on request. It identifies a cluster by its user agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
-pub(super) const URL: &str = "s3://bucket";
 /// Ends a fault of all clusters, because an operation may wait for the store. No check depends on the duration.
 const FAULT_DURATION: Duration = Duration::from_secs(3);
 
@@ -29,8 +28,11 @@ enum Scope {
 }
 
 #[derive(Default)]
-struct Bucket {
+struct State {
+    /// By `bucket/key`.
     objects: BTreeMap<String, Vec<u8>>,
+    /// The buckets that no cluster can reach.
+    lost: BTreeSet<String>,
     fault: Option<(Fault, Scope)>,
     log: Vec<(Timestamp, String)>,
     is_closed: bool,
@@ -38,18 +40,18 @@ struct Bucket {
 
 pub(super) struct Store {
     pub(super) address: SocketAddr,
-    bucket: Arc<Mutex<Bucket>>,
+    state: Arc<Mutex<State>>,
 }
 
 impl Store {
     pub(super) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let store = Self { address: listener.local_addr().unwrap(), bucket: Arc::default() };
-        let bucket = Arc::clone(&store.bucket);
+        let store = Self { address: listener.local_addr().unwrap(), state: Arc::default() };
+        let state = Arc::clone(&store.state);
         std::thread::spawn(move || {
-            for stream in listener.incoming().take_while(|_| !bucket.lock().unwrap().is_closed).flatten() {
-                let bucket = Arc::clone(&bucket);
-                std::thread::spawn(move || serve(&stream, &bucket));
+            for stream in listener.incoming().take_while(|_| !state.lock().unwrap().is_closed).flatten() {
+                let state = Arc::clone(&state);
+                std::thread::spawn(move || serve(&stream, &state));
             }
         });
         store
@@ -57,39 +59,45 @@ impl Store {
 
     /// Sets or ends a fault of all clusters.
     pub(super) fn set_fault(&self, fault: Option<Fault>) {
-        self.bucket.lock().unwrap().fault =
+        self.state.lock().unwrap().fault =
             fault.map(|it| (it, Scope::AllUntil(Instant::now() + FAULT_DURATION)));
     }
 
     /// Replaces the fault by one that affects only this cluster, and does not end by itself.
     pub(super) fn set_fault_of(&self, cluster: &str, fault: Option<Fault>) {
-        self.bucket.lock().unwrap().fault = fault.map(|it| (it, Scope::Cluster(cluster.to_owned())));
+        self.state.lock().unwrap().fault = fault.map(|it| (it, Scope::Cluster(cluster.to_owned())));
+    }
+
+    pub(super) fn set_lost(&self, bucket: &str, is_lost: bool) {
+        let lost = &mut self.state.lock().unwrap().lost;
+        lost.remove(bucket);
+        lost.extend(is_lost.then(|| bucket.to_owned()));
     }
 
     pub(super) fn keys(&self) -> Vec<String> {
-        self.bucket.lock().unwrap().objects.keys().cloned().collect()
+        self.state.lock().unwrap().objects.keys().cloned().collect()
     }
 
     pub(super) fn lose(&self, key: &str) {
-        self.bucket.lock().unwrap().objects.remove(key);
+        self.state.lock().unwrap().objects.remove(key);
     }
 
-    /// Writes the objects as a directory store, and the requests beside it.
+    /// Writes each bucket as a directory store, and the requests beside them.
     pub(super) fn save(&self, directory: &Path) -> std::io::Result<()> {
-        for (key, content) in &self.bucket.lock().unwrap().objects {
+        for (key, content) in &self.state.lock().unwrap().objects {
             let path = directory.join(key);
             std::fs::create_dir_all(path.parent().unwrap())?;
             std::fs::write(path, content)?;
         }
-        let bucket = self.bucket.lock().unwrap();
-        let lines = bucket.log.iter().map(|(at, line)| format!("{at:.6} {line}"));
+        let state = self.state.lock().unwrap();
+        let lines = state.log.iter().map(|(at, line)| format!("{at:.6} {line}"));
         std::fs::write(directory.with_extension("log"), String::from_iter(lines))
     }
 }
 
 impl Drop for Store {
     fn drop(&mut self) {
-        self.bucket.lock().unwrap().is_closed = true;
+        self.state.lock().unwrap().is_closed = true;
         // Wakes the listener's thread.
         drop(TcpStream::connect(self.address));
     }
@@ -104,7 +112,7 @@ struct Request {
 }
 
 /// Answers requests until the connection closes.
-fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
+fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     let (mut reader, mut header) = (BufReader::new(stream), String::new());
     loop {
         let mut request = Request::default();
@@ -122,9 +130,9 @@ fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
             request.is_create |= header.starts_with("if-none-match: *");
         }
         reader.read_exact(&mut request.body).ok()?;
-        let (status, body) = bucket.lock().unwrap().respond(&request);
+        let (status, body) = state.lock().unwrap().respond(&request);
         let Request { line, cluster, .. } = &request;
-        bucket.lock().unwrap().log.push((Timestamp::now(), format!("{cluster} {status} {line}")));
+        state.lock().unwrap().log.push((Timestamp::now(), format!("{cluster} {status} {line}")));
         let mut response =
             format!("HTTP/1.1 {status} \r\nETag: \"1\"\r\nContent-Length: {}\r\n\r\n", body.len())
                 .into_bytes();
@@ -135,19 +143,21 @@ fn serve(mut stream: &TcpStream, bucket: &Mutex<Bucket>) -> Option<()> {
     }
 }
 
-impl Bucket {
+impl State {
     fn respond(&mut self, Request { line, cluster, is_create, body }: &Request) -> (u16, Vec<u8>) {
         let mut words = line.split(' ');
         let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let key = path.strip_prefix("/bucket/").unwrap_or_default();
+        let key = &path[1..];
+        let bucket = key.split_once('/').map_or(key, |it| it.0);
         let fault = self.fault.as_ref().filter(|(_, scope)| match scope {
             Scope::AllUntil(end) => Instant::now() < *end,
             Scope::Cluster(name) => name == cluster,
         });
-        let status = match (method, fault.map(|it| it.0)) {
+        let fault = if self.lost.contains(bucket) { Some(Fault::Outage) } else { fault.map(|it| it.0) };
+        let status = match (method, fault) {
             (_, Some(Fault::Outage)) => 503,
-            ("GET", _) if key.is_empty() => return (200, self.list(query).into_bytes()),
+            ("GET", _) if key == bucket => return (200, self.list(bucket, query).into_bytes()),
             ("GET" | "HEAD", _) => {
                 return self.objects.get(key).map_or((404, Vec::new()), |it| (200, it.clone()));
             }
@@ -158,28 +168,34 @@ impl Bucket {
                 _ => 200,
             },
             ("DELETE", _) => self.objects.remove(key).map_or(404, |_| 204),
-            ("POST", _) => return (200, self.delete_many(&String::from_utf8_lossy(body)).into_bytes()),
+            ("POST", _) => {
+                return (200, self.delete_many(bucket, &String::from_utf8_lossy(body)).into_bytes());
+            }
             _ => 501,
         };
         (status, Vec::new())
     }
 
-    fn list(&self, query: &str) -> String {
+    fn list(&self, bucket: &str, query: &str) -> String {
         let query = query.replace("%2F", "/");
         let [prefix, after] = ["prefix=", "start-after="]
             .map(|name| query.split('&').find_map(|pair| pair.strip_prefix(name)).unwrap_or_default());
-        let objects = self.objects.range(prefix.to_owned()..).take_while(|(key, _)| key.starts_with(prefix));
-        let entries = objects.filter(|(key, _)| key.as_str() > after).map(|(key, content)| {
+        let prefix = format!("{bucket}/{prefix}");
+        let objects = self.objects.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        let objects = objects.map(|(key, content)| (&key[bucket.len() + 1..], content));
+        let entries = objects.filter(|(key, _)| *key > after).map(|(key, content)| {
             let time = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
             format!("<Contents><Key>{key}</Key><Size>{}</Size>{time}</Contents>", content.len())
         });
         format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(entries))
     }
 
-    fn delete_many(&mut self, request: &str) -> String {
+    fn delete_many(&mut self, bucket: &str, request: &str) -> String {
         let keys: BTreeSet<&str> =
             request.split("<Key>").skip(1).filter_map(|it| it.split('<').next()).collect();
-        self.objects.retain(|key, _| !keys.contains(key.as_str()));
+        for key in &keys {
+            self.objects.remove(&format!("{bucket}/{key}"));
+        }
         let entries = keys.iter().map(|key| format!("<Deleted><Key>{key}</Key></Deleted>"));
         format!("<DeleteResult>{}</DeleteResult>", String::from_iter(entries))
     }

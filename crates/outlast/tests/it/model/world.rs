@@ -1,4 +1,4 @@
-//! The state of one seed: two clusters, the store and the model. It prints its steps if the seed fails.
+//! The state of one seed: its clusters, the store and the model. It prints its steps if the seed fails.
 
 use std::path::Path;
 
@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::checks::Point;
 use super::client::{Client, Reply, is_store_error, is_unavailable, log};
-use super::history::History;
+use super::history::{History, Ids};
+use super::links::Standby;
 use super::nodes::{Cluster, REQUEST_LOG};
 use super::plan::{Operation, Step, Topology};
 use super::store::{Fault, Store};
@@ -27,6 +28,8 @@ pub(super) struct Rival {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RivalKind {
     FormerOwner,
+    /// A former owner that was linked, and may therefore retire its hub.
+    LinkedOwner,
     DeadMajority,
     DiskCopy,
 }
@@ -34,10 +37,15 @@ pub(super) enum RivalKind {
 pub(super) struct World {
     pub(super) owner: Cluster,
     pub(super) rival: Option<Rival>,
-    /// Becomes the rival when it is started.
-    pub(super) disk_copy: Option<Rival>,
+    pub(super) standby: Option<Standby>,
+    /// Becomes the rival when it is started, with these instances.
+    pub(super) disk_copy: Option<(Rival, Ids)>,
     pub(super) topology: Topology,
     pub(super) store: Store,
+    /// Where the owner backs up.
+    pub(super) bucket: String,
+    /// The bucket that returns with the old owner.
+    pub(super) lost_bucket: Option<String>,
     /// The fault with which the current operation began.
     pub(super) fault: Option<Fault>,
     pub(super) history: History,
@@ -58,9 +66,12 @@ impl World {
         let mut world = Self {
             owner: Cluster::new("c0".to_owned(), size, &scratch.join(""), store.address),
             rival: None,
+            standby: None,
             disk_copy: None,
             topology,
             store,
+            bucket: "bucket".to_owned(),
+            lost_bucket: None,
             fault: None,
             history: History::default(),
             rng: StdRng::seed_from_u64(seed),
@@ -101,13 +112,22 @@ impl World {
             Operation::RecoverCluster => self.recover_cluster(),
             Operation::ReturnNode => self.owner.start(),
             Operation::ReturnCluster => self.return_rival(),
-            Operation::ReturnCopy => {
-                self.rival = self.disk_copy.take();
-                self.return_rival();
-            }
+            Operation::ReturnCopy => self.return_copy(),
+            Operation::RaceCopy => self.race_copy(),
+            Operation::Link => self.link(),
+            Operation::Unlink => self.unlink(),
+            Operation::SwitchOver => self.switch_over(),
+            Operation::FailOver => self.fail_over(),
+            Operation::Depose => drop(self.depose()),
+            Operation::ForceDelete => self.force_delete(false),
+            Operation::SplitBrain => self.force_delete(true),
+            Operation::MoveBackup => self.move_backup(),
+            Operation::LoseStore => self.lose_store(false),
+            Operation::LoseRegion => self.lose_store(true),
+            Operation::ReturnOwner => self.return_owner(),
         }
         self.end_fault();
-        if self.history.live().archive.is_empty() {
+        if self.history.live().live.start == Timestamp::MAX {
             self.confirm_branch();
         }
     }
@@ -117,6 +137,10 @@ impl World {
         self.back_up("");
         self.history.live_mut().live.start = Timestamp::now();
         self.note(format!("  continues in archive {}", self.history.live().archive));
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("s3://{}", self.bucket)
     }
 
     pub(super) fn end_fault(&mut self) {
