@@ -208,6 +208,8 @@ impl State<'_> {
             Command::SetBackup(command) => self.set_backup(command),
             Command::ChangeLink(command) => self.change_link(command),
             Command::BeginRestore(job) => self.begin_restore(job),
+            Command::BranchArchive(branch) => self.branch_archive(branch),
+            Command::SetSuperseded(entry) => Ok(self.set_superseded(entry)),
             Command::UpdateRestore(update) => self.update_restore(update),
             Command::BeginRecovery(job) => self.begin_recovery(job),
             Command::UpdateRecovery(update) => self.update_recovery(update),

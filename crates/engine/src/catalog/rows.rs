@@ -88,6 +88,10 @@ pub(crate) struct CatalogRow {
     /// The id under which catalog snapshots are stored. It never changes once set.
     #[prost(string, tag = "50")]
     pub(crate) backup_cluster: String,
+    #[prost(string, repeated, tag = "52")]
+    pub(crate) backup_branches: Vec<String>,
+    #[prost(message, repeated, tag = "53")]
+    pub(crate) superseded: Vec<super::backup::SupersededName>,
     #[prost(message, optional, tag = "51")]
     pub(crate) backup_default: Option<SetBackup>,
 }

@@ -1,8 +1,8 @@
 //! Transcript verbs for services, drills, backups, restores, links and recoveries in the catalog.
 
 use engine::catalog::backup::{
-    ChangeLink, CutPoint, Founding, JoinLink, LinkConfig, LinkStep, ObservedRecord, Origin, Promotion,
-    RestoreJob, RestoreStep, SetBackup, Transferred, UpdateRestore, backups,
+    BranchArchive, ChangeLink, CutPoint, Founding, JoinLink, LinkConfig, LinkStep, ObservedRecord, Origin,
+    Promotion, RestoreJob, RestoreStep, SetBackup, SupersededName, Transferred, UpdateRestore, backups,
 };
 use engine::catalog::drills::{
     Drill, DrillStep, Fault, Progress, StopFault, StoredReport, UpdateDrill, drills,
@@ -44,6 +44,17 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
             url: line.value("to"),
             keep_days: line.small("days"),
             nonce: "nonce".into(),
+        }),
+        "branch-archive" => Command::BranchArchive(BranchArchive {
+            hub: hub.parse().unwrap(),
+            archive: line.value("from"),
+            nonce: "nonce".into(),
+        }),
+        "superseded" => Command::SetSuperseded(SupersededName {
+            name: hub,
+            hub: line.small("id"),
+            url: STORE.into(),
+            archive: line.value("archive"),
         }),
         "limits" => Command::SetLimits(SetLimits {
             hub,
@@ -278,6 +289,10 @@ pub(crate) fn show(machine: &Machine, subject: &str) -> String {
         "drills" => lines(&machine.see(|rows| drills(rows, 0)).drills, |it| {
             format!("drill {} {} {:?} cleaned={}", it.id, it.hub, it.progress.state(), it.is_cleaned)
         }),
+        "branches" => lines(&machine.see(backups).branches, String::clone),
+        "superseded" => {
+            lines(&machine.see(backups).superseded, |it| format!("{} {} {}", it.name, it.hub, it.archive))
+        }
         "restores" => lines(&machine.see(backups).restores, |it| {
             format!("restore {} {} {:?} attempt={}", it.id, it.hub.name, it.stage(), it.attempt)
         }),

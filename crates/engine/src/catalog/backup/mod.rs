@@ -2,6 +2,7 @@
 
 mod job;
 mod link;
+mod ownership;
 mod restore;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ pub use job::{
     UpdateRestore,
 };
 pub use link::{ChangeLink, JoinLink, LinkConfig, LinkRow, LinkStep, ObservedRecord, Promotion};
+pub use ownership::{BranchArchive, SupersededName};
 
 use super::replicas::find_hub;
 use super::rows::{self, CatalogRow, HubRow, meta_key};
@@ -84,6 +86,12 @@ pub struct Backups {
     /// Running restores and the receipts of recent ones, oldest first.
     #[prost(message, repeated, tag = "3")]
     pub restores: Vec<RestoreJob>,
+    /// The archives that [`BranchArchive`] has started. They tell this cluster from its copies.
+    #[prost(string, repeated, tag = "4")]
+    pub branches: Vec<String>,
+    /// The hub names that other clusters have taken over.
+    #[prost(message, repeated, tag = "5")]
+    pub superseded: Vec<SupersededName>,
     /// The links that this cluster is part of, by hub name.
     #[prost(message, repeated, tag = "175")]
     pub links: Vec<LinkRow>,
@@ -96,6 +104,8 @@ pub fn backups(rows: &WorkingSet) -> Result<Backups, Needs> {
     Ok(Backups {
         cluster: meta.backup_cluster,
         default: meta.backup_default,
+        branches: meta.backup_branches,
+        superseded: meta.superseded,
         restores: restore::jobs(&tx)?,
         links: link::links(&tx)?,
     })
@@ -174,10 +184,15 @@ impl State<'_> {
         let Some(mut row) = find_hub(&self.tx, hub)? else { return Ok(()) };
         let Some(old) = row.backup.take_if(|it| it.is_enabled()) else { return Ok(()) };
         let nonce = format!("{} {} {}", old.archive, self.at.seconds(), self.at.nanos()).into();
+        self.continue_backup(&mut row, old, nonce)
+    }
+
+    /// `old` is the configuration that was taken from `row`.
+    fn continue_backup(&mut self, row: &mut HubRow, old: BackupConfig, nonce: Bytes) -> Loaded<()> {
         let command = SetBackup { hub: row.name.clone(), url: old.url, keep_days: old.keep_days, nonce };
-        self.configure_backup(&mut row, &command);
+        self.configure_backup(row, &command);
         row.backup.get_or_insert_default().link = old.link;
-        self.store(&row)
+        self.store(row)
     }
 
     fn configure_backup(&mut self, row: &mut HubRow, command: &SetBackup) {

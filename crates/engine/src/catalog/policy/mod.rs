@@ -149,6 +149,7 @@ impl Command {
             Self::SetBackup(it) => it.audit_text().into(),
             Self::BeginRestore(it) => Policy::from(it.audit_text())
                 .needs(TAKEOVER_SINCE, it.origin.rehearsal || it.origin.takeover.is_some()),
+            Self::BranchArchive(_) | Self::SetSuperseded(_) => Policy::bookkeeping(TAKEOVER_SINCE),
             Self::UpdateRestore(it) => Policy::job_step(it.audit_text(), it.since()),
             Self::ChangeLink(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE),
             Self::SetRecoveryPolicy(it) => Policy::of(it.policy.operation(), &it.hub, &it.policy.to_string()),

@@ -117,7 +117,7 @@ pub struct ArchiveProgress {
     /// Why uploads fail; empty while they succeed.
     #[prost(string, tag = "12")]
     pub error: String,
-    /// Another cluster wrote different entries to the archive. Archiving has stopped permanently.
+    /// The archive has a fork marker. Archiving has stopped permanently.
     #[prost(bool, tag = "13")]
     pub is_forked: bool,
     /// The last barrier when `error` was recorded. A caller who waits at a later one expects another attempt.

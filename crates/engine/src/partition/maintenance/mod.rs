@@ -30,6 +30,16 @@ pub const FROZEN_RESTORED: &str = "restored";
 /// Freeze reason of a hub that another cluster has taken over from its archive.
 pub const FROZEN_SUPERSEDED: &str = "superseded";
 
+/// Freeze reason of a hub whose archive a copy of its cluster writes too.
+pub fn fork_reason(archive: &str) -> String {
+    format!("forked-{archive}")
+}
+
+/// The inverse of [`fork_reason`].
+pub fn forked_archive(reason: &str) -> Option<&str> {
+    reason.strip_prefix("forked-")
+}
+
 /// The row that [`Maintain`] commands change.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Maintenance {
@@ -59,6 +69,16 @@ impl Maintenance {
     /// Whether replicas must retain the entries after `progress.upto` for the leader to upload.
     pub fn is_archiving(&self) -> bool {
         self.config.is_enabled() && !self.progress.is_forked
+    }
+
+    /// The archive whose fork has frozen the partition.
+    pub fn forked_from(&self) -> Option<&str> {
+        self.freezes.iter().rev().find_map(|it| forked_archive(it))
+    }
+
+    /// Whether that is still its archive. Replicas retain their entries, but the leader must upload nothing.
+    pub fn is_contested(&self) -> bool {
+        self.forked_from() == Some(self.config.archive.as_str())
     }
 
     /// Applies the operation of the entry at `index`. Returns whether it changed anything.
