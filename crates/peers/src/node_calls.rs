@@ -25,6 +25,8 @@ const CALLS_MAX: usize = 256;
 /// The module that serves a call binds it to its message types with a [`NodeCall`].
 #[derive(Debug, Clone, Copy)]
 pub enum Service {
+    /// Closes the hubs that restores have replaced.
+    CloseReplaced = 60,
     /// A page of a sealed log, for a recovery.
     SealedLog = 100,
     /// What the node's replicas hold.

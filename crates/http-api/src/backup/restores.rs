@@ -10,8 +10,8 @@ use api::{
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::AdminOp;
+use operations::backup::Selector;
 use operations::backup::restore::{ClusterRequest, HubsRequest, Prepared, Purpose, Target};
-use operations::backup::{Selector, report};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -155,7 +155,7 @@ async fn start(
             ));
         }
     };
-    Ok(JsonBody(RestoreList { schema: SCHEMA, restores: jobs.iter().map(report::restore).collect() }))
+    Ok(JsonBody(RestoreList { schema: SCHEMA, restores: app.backup()?.report_restores(&jobs).await }))
 }
 
 /// Lists running restores and the receipts of recent ones.
@@ -167,7 +167,7 @@ async fn start(
 async fn list(State(app): State<App>) -> Result<JsonBody<RestoreList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
     let jobs = app.node()?.catalog().backups().await?.restores;
-    Ok(JsonBody(RestoreList { schema: SCHEMA, restores: jobs.iter().map(report::restore).collect() }))
+    Ok(JsonBody(RestoreList { schema: SCHEMA, restores: app.backup()?.report_restores(&jobs).await }))
 }
 
 /// Returns a running restore or its receipt.
@@ -196,7 +196,8 @@ async fn cancel(State(app): State<App>, NumberPath(id): NumberPath) -> Result<Js
 }
 
 async fn find(app: &App, id: u64) -> Result<Restore, Problem> {
-    let jobs = app.node()?.catalog().backups().await?.restores;
-    let found = jobs.iter().find(|job| u64::from(job.id) == id).map(report::restore);
+    let mut jobs = app.node()?.catalog().backups().await?.restores;
+    jobs.retain(|job| u64::from(job.id) == id);
+    let found = app.backup()?.report_restores(&jobs).await.pop();
     found.ok_or_else(|| Problem::new(&codes::RESTORE_NOT_FOUND, format!("there is no restore {id}")))
 }

@@ -145,6 +145,16 @@ impl Node {
         drop(self.hub_sync.write().await);
     }
 
+    /// Closes hubs, given by id and name, that have lost that name to a restore. The next lookup reads the catalog.
+    pub async fn close_replaced(&self, hubs: Vec<(u32, String)>) {
+        self.wait_for_hub_syncs().await;
+        for (id, name) in hubs {
+            if let Some(hub) = self.open_hub_named(&name).filter(|it| it.id().0 == id) {
+                self.close_hub(hub.id()).await;
+            }
+        }
+    }
+
     /// Changes an existing hub, then waits for older hub syncs so that they cannot undo the caller's next step.
     pub(crate) async fn change_known_hub(&self, name: &str, command: Command) -> Result<Reply, HubError> {
         let reply = self.catalog.change_hub(name, command).await?;

@@ -33,7 +33,7 @@ mod tasks;
 mod verifier;
 mod verify;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -75,6 +75,8 @@ pub struct BackupService {
     node: Arc<Node>,
     stores: Arc<ObjectStores>,
     snapshots: Semaphore,
+    /// The ids of the replaced hubs that this node has closed on all nodes.
+    replaced: Mutex<BTreeSet<u32>>,
     tasks: Tasks,
     links: link::LinkRuntime,
     /// Changes when a verification on this node has ended.
@@ -91,6 +93,7 @@ impl BackupService {
         Arc::new(Self {
             node,
             stores,
+            replaced: Mutex::default(),
             tasks: Tasks::default(),
             links: link::LinkRuntime::default(),
             snapshots: Semaphore::new(TRANSFERS_MAX),

@@ -3,6 +3,7 @@
 mod cluster;
 mod pause;
 mod plan;
+mod receipts;
 mod rehearsal;
 mod replaced;
 mod review;

@@ -28,6 +28,7 @@ const POLL_EVERY: Duration = Duration::from_secs(2);
 const STAGING_POLL: Duration = Duration::from_millis(200);
 
 pub(in crate::backup) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    tasks.spawn("replaced hubs", service, |service, _| async move { service.serve_replacements().await });
     let retry = RetryPolicy::new(Duration::from_secs(2), Duration::from_secs(4));
     let spec = JobSpec::on_every_node("restore runner").when(is_in_use).retry(retry);
     spec.spawn(&service.node, tasks, service, |service| Restores {
