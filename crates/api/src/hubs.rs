@@ -37,9 +37,12 @@ pub struct Hub {
     pub name: String,
     /// Whether the hub is active or deleted.
     pub state: HubState,
-    /// Why the hub is frozen: `manual`, `restored`, `restore-ID` or `superseded`.
+    /// Why the hub is frozen: `manual`, `restored`, `restore-ID`, `forked-ARCHIVE` or `superseded`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub freezes: Vec<String>,
+    /// Only in the response to its creation: a warning if another cluster has taken over a hub of this name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<crate::Warning>,
     /// URL of its backup location. Absent if backup is disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,

@@ -142,6 +142,7 @@ impl Bucket {
         };
         if let Some(known) = &known {
             (descriptor.started, descriptor.hub.name) = (known.started, known.hub.name.clone());
+            descriptor.is_abandoned = known.is_abandoned;
         }
         if known.as_ref() == Some(&descriptor) { Ok(()) } else { self.put(&path, &descriptor).await }
     }

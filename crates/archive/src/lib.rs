@@ -13,6 +13,7 @@ pub mod damage;
 mod download;
 mod error;
 mod findings;
+pub mod fork;
 pub mod frame;
 pub mod history;
 mod layout;

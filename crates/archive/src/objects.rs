@@ -29,6 +29,9 @@ pub struct Descriptor {
     /// The highest lineage that a recovery has given one of the partitions; 0 if none has.
     #[prost(uint64, tag = "100")]
     pub recovered_lineage: u64,
+    /// Its hub was superseded before it began. It must not pass for the newest archive if its record is lost.
+    #[prost(bool, tag = "101")]
+    pub is_abandoned: bool,
 }
 
 /// The definitions that a cluster restore imports.

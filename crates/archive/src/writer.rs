@@ -182,9 +182,6 @@ pub async fn find_tail(
 }
 
 /// The first index of the newest segment after `upto`, or 0.
-///
-/// If that is beyond the progress that a later quorum read reports, another cluster wrote it. A cluster that was started
-/// from an old disk image finds this out even if retention has deleted the segment that it would collide with.
 pub async fn newest_segment(archive: &Archive, partition: u32, upto: u64) -> Result<u64, Error> {
     let mut listing = Listing::new(archive, partition);
     let Some(mut newest) = listing.first_in(upto + 1, END).await? else { return Ok(0) };

@@ -51,6 +51,7 @@ pub(super) fn status_name(status: Status) -> StatusName {
 pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> Hub {
     let state = if view.deleted.is_some() { HubState::Deleted } else { HubState::Active };
     Hub {
+        warnings: Vec::new(),
         name: view.name.clone(),
         state,
         partitions: view.partitions,

@@ -7,6 +7,7 @@
 #![deny(missing_docs)]
 
 mod error;
+pub mod fork;
 mod host;
 pub mod recovery;
 pub mod restore;

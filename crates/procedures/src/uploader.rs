@@ -12,7 +12,9 @@ use archive::{Archive, Error, damage};
 use engine::catalog::backup::BackupConfig;
 use engine::id::PartitionId;
 use engine::partition::effect::Reply;
-use engine::partition::maintenance::{ArchiveProgress, Barrier, FROZEN_SUPERSEDED, Maintenance, Operation};
+use engine::partition::maintenance::{
+    ArchiveProgress, Barrier, FROZEN_SUPERSEDED, Maintenance, Operation, fork_reason,
+};
 use engine::time::Timestamp;
 use futures_util::future::{join, try_join_all};
 use partition::maintenance::MaintenanceStatus;
@@ -20,6 +22,7 @@ use partition::messages::Unavailable;
 use runtime::observe::codes;
 
 use crate::OperationError;
+use crate::fork::{is_foreign, unrecorded_segment};
 
 /// Upload intervals between two heartbeats: a minute by default.
 pub const HEARTBEAT_INTERVALS: u32 = 12;
@@ -57,6 +60,10 @@ pub trait Host {
     fn read(&self, partition: PartitionId) -> impl Future<Output = Result<MaintenanceStatus, Unavailable>>;
     /// Commits an operation in the uploader's partition.
     fn propose(&self, operation: Operation) -> impl Future<Output = Result<Reply, Unavailable>>;
+    /// Freezes the hub if other partitions in the location show that this cluster runs on an old copy of its data.
+    fn freeze_if_stale(&self, _url: &str) -> impl Future<Output = Result<(), OperationError>> {
+        std::future::ready(Ok(()))
+    }
     /// Counts uploaded log bytes and new gaps.
     fn count(&self, bytes: u64, gaps: u64);
 }
@@ -69,7 +76,6 @@ pub struct Uploader<'a, H> {
     generation: u64,
     interval: Duration,
     segment_bytes: usize,
-    started: Timestamp,
     /// Monotonic time of the last heartbeat, and the last barrier that it covered.
     heartbeat: Option<(Duration, u64)>,
     /// The newest segment that this leader has seen in the store.
@@ -92,7 +98,6 @@ impl<'a, H: Host> Uploader<'a, H> {
             generation,
             interval,
             segment_bytes,
-            started: host.now(),
             heartbeat: None,
             tail: None,
             finished: None,
@@ -113,8 +118,11 @@ impl<'a, H: Host> Uploader<'a, H> {
     }
 
     /// Fails once the configuration has changed: progress made for one archive must not be recorded for the next.
+    /// Also fails while a fork is being settled.
     fn current(&self, status: MaintenanceStatus) -> Result<MaintenanceStatus, Unavailable> {
-        Some(status).filter(|it| it.state.config.generation == self.generation).ok_or(Unavailable::NotLeading)
+        Some(status)
+            .filter(|it| it.state.config.generation == self.generation && !it.state.is_contested())
+            .ok_or(Unavailable::NotLeading)
     }
 
     async fn status(&self) -> Result<MaintenanceStatus, Unavailable> {
@@ -175,15 +183,22 @@ impl<'a, H: Host> Uploader<'a, H> {
             self.host.propose(Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
         }
         descriptor(archive, state).await?;
-        let newest = match self.heartbeat {
-            None => writer::newest_segment(archive, self.partition.0, state.progress.upto).await?,
-            Some(_) => 0,
-        };
+        if self.heartbeat.is_none() {
+            self.host.freeze_if_stale(&state.config.url).await?;
+        }
+        let newest = unrecorded_segment(archive, self.partition.0, status).await?;
         let confirmed = self.current(self.host.read(self.partition).await?)?;
-        if state.is_archiving()
-            && (newest > confirmed.state.progress.upto + 1 || writer::is_forked(archive).await?)
-        {
-            return Err(Error::Forked(format!("archive {}", archive.id)).into());
+        if confirmed.state.is_archiving() {
+            let forked = Error::Forked(format!("archive {}", archive.id));
+            if let Some(newest) = newest
+                && is_foreign(&newest, &confirmed, Some(&self.host.retained(self.segment_bytes).await?))
+            {
+                return Err(forked.into());
+            }
+            // A marker alone ends the archive, but does not show that this copy is the one to freeze.
+            if writer::is_forked(archive).await? {
+                return Err(OperationError::Coded(&codes::BACKUP_FORKED, forked.to_string()));
+            }
         }
         Ok(confirmed)
     }
@@ -295,10 +310,9 @@ impl<'a, H: Host> Uploader<'a, H> {
             return Err(error);
         }
         let (progress, is_forked) = (&status.state.progress, error.code() == &codes::BACKUP_FORKED);
-        if is_forked {
-            // A copy of a data directory has pending entries from long before it was started.
-            let pending = status.pending_since.map_or_else(|| self.host.now(), Timestamp::from);
-            writer::mark_forked(&self.host.archive(&status.state.config)?, pending.max(self.started)).await?;
+        if matches!(error, OperationError::Archive(Error::Forked(_))) {
+            self.host.propose(Operation::Freeze(fork_reason(&status.state.config.archive))).await?;
+            return Ok(());
         }
         if progress.error.starts_with(error.code().id) && progress.failed_barrier == status.state.barrier {
             return Ok(());

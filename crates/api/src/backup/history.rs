@@ -17,7 +17,7 @@ pub struct BackupHistoryRecord {
     /// When it was recorded.
     pub at: String,
     /// `enabled`, `restored`, `recovered`, `taken-over`, `cluster-restored`, `promoted`, `resumed`, `deleted`,
-    /// `detached`, `abandoned` or `expired`.
+    /// `detached`, `forked`, `abandoned` or `expired`.
     pub cause: String,
     /// ID of the archive that started or ended.
     pub archive: String,

@@ -67,7 +67,7 @@ impl History {
         if self.id == next.archive || fills_hole {
             return Some(Cause::Abandoned);
         }
-        if started < head.time() {
+        if started < head.time() || next.is_abandoned {
             return self.involves(&next.cluster).then_some(Cause::Abandoned);
         }
         let is_same_cluster = head.cluster == next.cluster;

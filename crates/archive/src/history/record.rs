@@ -28,10 +28,12 @@ pub enum Cause {
     Deleted = 7,
     /// Backup was disabled or moved. The hub may still run, and no longer reads this history.
     Detached = 8,
-    /// The archive's hub started without the store, and another record won meanwhile.
+    /// The archive's hub gave way to a copy of its cluster, or started without the store while another record won.
     Abandoned = 9,
     /// The archive was given up.
     Expired = 10,
+    /// A copy of the cluster wrote to the previous archive, and has given way.
+    Forked = 11,
 }
 
 impl Cause {
@@ -49,6 +51,7 @@ impl Cause {
             Self::Detached => "detached",
             Self::Abandoned => "abandoned",
             Self::Expired => "expired",
+            Self::Forked => "forked",
         }
     }
 
@@ -105,7 +108,7 @@ pub struct Record {
     /// The archive that the data came from; empty for a new hub.
     #[prost(string, tag = "10")]
     pub parent: String,
-    /// After a restore or promotion: the branch point in `parent`, by partition.
+    /// After a restore, promotion or fork: the branch point in `parent`, by partition.
     #[prost(message, repeated, tag = "11")]
     pub cut: Vec<CutPoint>,
     /// After a restore: the time of that point.
@@ -117,6 +120,9 @@ pub struct Record {
     /// Inferred from a descriptor, so the hub's id, incarnation, generation and parent are unknown.
     #[prost(bool, tag = "14")]
     pub is_derived: bool,
+    /// Of a copy that gave way in a fork: what it has uploaded to `parent`, by partition.
+    #[prost(message, repeated, tag = "15")]
+    pub positions: Vec<crate::fork::Position>,
 }
 
 impl Record {

@@ -50,7 +50,9 @@ impl LocalCatalog {
             true => hub.backup.archive != head.archive && hub.backup.generation <= head.generation,
             false => hub.name == history.hub && hub.id.0 < head.hub_id,
         };
-        let is_known = head.generation <= self.generation && !self.hubs.iter().any(contradicts);
+        let is_known = head.generation <= self.generation
+            && !self.hubs.iter().any(contradicts)
+            && !self.may_be_of_copy(history);
         // The operator has attested that the nodes which knew more are dead.
         let is_inherited = self
             .recoveries
@@ -65,6 +67,19 @@ impl LocalCatalog {
         (head.cluster == self.backups.cluster || is_former_id)
             && history.claim.is_none()
             && (head.is_derived || is_known || is_inherited)
+    }
+
+    /// Whether a copy of this cluster may have written the head. Copies share the backup id and reuse hub ids.
+    fn may_be_of_copy(&self, history: &History) -> bool {
+        let (head, mut losers) =
+            (history.head(), history.records.iter().filter(|it| !it.positions.is_empty()));
+        let restored = self.backups.restores.iter().map(|it| &it.hub.key[..]);
+        let mut keys = self.hubs.iter().map(|it| &it.key[..]).chain(restored);
+        let is_ours = head.cause() == Cause::Deleted
+            || keys.any(|it| blake3::hash(it).to_hex().as_str() == head.incarnation);
+        losers.any(|it| {
+            !is_ours || (it.incarnation == head.incarnation && self.backups.branches.contains(&it.archive))
+        })
     }
 
     /// Whether a record describes this very hub, and not an earlier or later one of its name.

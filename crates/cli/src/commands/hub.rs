@@ -296,7 +296,11 @@ impl Hub {
                 output::show(&hub, COLUMNS, global)
             }
             Self::Create(create) => {
-                output::show(&client.send(api::create_hub(&create.body())).await?, COLUMNS, global)
+                let hub = client.send(api::create_hub(&create.body())).await?;
+                for it in &hub.warnings {
+                    global.hint(&format!("warning: {} {}", it.code, cell::plain(&it.detail)));
+                }
+                output::show(&hub, COLUMNS, global)
             }
             Self::Place { name, domains, anywhere: _, placing } => {
                 placing.send(|query| api::place_hub(&name, query, &domains.body()), global).await

@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::events::FeedReporter;
+use super::history::fork_error;
 use super::{BackupService, off_runtime};
 
 /// The longest upload interval of a linked hub, which bounds its standby's lag.
@@ -76,7 +77,7 @@ impl Leader {
         let mut feed = FeedReporter::of_archiver(self.partition);
         loop {
             if let Ok(status) = self.local_status().await {
-                let problem = problem(&status, self.service.now(), config.rpo_warning);
+                let problem = problem(hub, &status, self.service.now(), config.rpo_warning);
                 if reporter.report(status.exposed_since(), problem.clone()) {
                     match &problem {
                         Some((code, cause)) => {
@@ -114,6 +115,10 @@ impl Leader {
             {
                 snapshots.spawn(self.clone().snapshot(archive, index));
             }
+            let is_frozen = signals.borrow().is_frozen;
+            if is_frozen && let Err(why) = self.service.stores.settle_fork(&self.hub, self.partition).await {
+                tracing::debug!(hub = self.hub.name(), %why, "a fork is not settled yet");
+            }
         }
     }
 
@@ -138,6 +143,7 @@ impl Leader {
 
 /// The most serious thing that is wrong with a partition's backup.
 pub(super) fn problem(
+    hub: &str,
     status: &MaintenanceStatus,
     now: Timestamp,
     rpo_warning: Duration,
@@ -146,6 +152,9 @@ pub(super) fn problem(
     let late =
         status.exposed_since().filter(|since| now.since(*since) > rpo_warning || status.has_open_gap());
     let late = late.map(|since| format!("writes since {} are not restorable yet", archive::show_time(since)));
+    if let Some(error) = fork_error(hub, &status.state) {
+        return Some((error.code(), error.to_string()));
+    }
     // A linked hub steps down without an operator.
     if status.state.config.link.is_none()
         && status.state.freezes.iter().any(|reason| reason == FROZEN_SUPERSEDED)
@@ -186,6 +195,10 @@ impl Host for Leader {
 
     async fn propose(&self, operation: Operation) -> Result<Reply, Unavailable> {
         self.hub.submit_to_partition(self.partition, operation.into()).await
+    }
+
+    async fn freeze_if_stale(&self, url: &str) -> Result<(), OperationError> {
+        self.service.stores.freeze_if_stale(self.hub.id(), url).await
     }
 
     fn count(&self, bytes: u64, gaps: u64) {

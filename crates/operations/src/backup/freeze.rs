@@ -15,7 +15,7 @@ use node::catalog::layout::VotersOf;
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use super::history::{Blocker, Ownership};
+use super::history::{Blocker, Ownership, fork_error};
 use super::{BackupService, require_cluster_version};
 
 /// How long a leader has to report its voters.
@@ -55,8 +55,11 @@ impl BackupService {
             require_cluster_version(&self.node).await?;
             let recoveries = self.node.catalog().recoveries().await?;
             let (view, hub) = self.node.current_hub(name).await?;
-            let reasons: BTreeSet<String> =
-                hub.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes).collect();
+            let statuses = hub.maintenance_of_all().await?;
+            if let Some(error) = statuses.iter().find_map(|it| fork_error(name, &it.state)) {
+                return Err(error);
+            }
+            let reasons: BTreeSet<String> = statuses.into_iter().flat_map(|it| it.state.freezes).collect();
             // After the freezes, so that none is newer than this list. `thaw` notices a replacement that has ended.
             let jobs = self.node.catalog().backups().await?.restores;
             if reasons.contains(FROZEN_SUPERSEDED) {

@@ -14,6 +14,7 @@ use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;
 use runtime::observe::codes::{self, Code};
 
+use super::history::fork_error;
 use super::repair::StoreIdentity;
 use super::{BackupService, archiver};
 
@@ -57,7 +58,7 @@ pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBack
             partitions.iter().try_fold(Duration::ZERO, |worst, status| Some(worst.max(rpo_of(status)?)));
         let freezes = partitions.iter().flatten().flat_map(|status| status.state.freezes.clone()).collect();
         let problems = (0..).zip(&partitions).filter_map(|(partition, status): (u32, _)| match status {
-            Some(status) => archiver::problem(status, node.now(), node.config().backup.rpo_warning),
+            Some(status) => archiver::problem(name, status, node.now(), node.config().backup.rpo_warning),
             None => Some((&codes::UNAVAILABLE, format!("partition {partition} has no leader"))),
         });
         let problem = problems.max_by_key(|(code, _)| code.weight == codes::Weight::Error);
@@ -133,6 +134,12 @@ impl BackupService {
             let acknowledged = archive_barrier(&view, &hub, barrier).await?;
             // Those entries and the snapshots may depend on later entries of other partitions, which a second barrier covers.
             archive_barrier(&view, &hub, Barrier::default()).await?;
+            // Its data is uploaded, but a restore of the hub would read the other copy's.
+            if let Some(error) =
+                hub.maintenance_of_all().await?.iter().find_map(|it| fork_error(name, &it.state))
+            {
+                return Err(error);
+            }
             self.stores.publish_catalog(Some(&view.backup.url)).await?;
             let cut = Timeline::load(&archive).await?.cut(None).await?;
             match cut.points.iter().zip(acknowledged).position(|(point, index)| point.index < index) {
@@ -163,6 +170,11 @@ pub(super) async fn archive_barrier(
         loop {
             let state = hub.maintenance(partition).await?.state;
             let progress = &state.progress;
+            if let Some(error) = fork_error(&view.name, &state)
+                && (state.is_contested() || state.config.archive != view.backup.archive)
+            {
+                return Err(error);
+            }
             if state.config.archive != view.backup.archive || hub.dispatch().is_closed() {
                 return Err(OperationError::RestoreRefused(format!(
                     "task hub {:?} or its backup was changed meanwhile; repeat the command",

@@ -15,6 +15,7 @@ use node::Node;
 use procedures::OperationError;
 use tokio::sync::Semaphore;
 
+use super::history::ForkChecks;
 use super::{TRANSFERS_MAX, off_runtime, store};
 
 const REPORT_WAIT: Duration = Duration::from_secs(10);
@@ -24,6 +25,7 @@ const REPORT_WAIT: Duration = Duration::from_secs(10);
 pub struct ObjectStores {
     pub(super) node: Arc<Node>,
     pub(super) hub_names: HubNames,
+    pub(super) fork_checks: ForkChecks,
     clients: store::Stores,
     stagings: Semaphore,
     staging_locks: Mutex<BTreeMap<Group, Arc<tokio::sync::Mutex<()>>>>,
@@ -35,6 +37,7 @@ impl ObjectStores {
         Arc::new(Self {
             node,
             hub_names: HubNames::default(),
+            fork_checks: ForkChecks::default(),
             clients: store::Stores::default(),
             stagings: Semaphore::new(TRANSFERS_MAX),
             staging_locks: Mutex::default(),

@@ -8,7 +8,7 @@ use engine::catalog::services::ChangeService;
 use engine::catalog::{
     CreateCredential, CreateHub, CredentialView, HubView, Lease, Lock, SetClusterSettings,
 };
-use engine::partition::maintenance::Operation;
+use engine::partition::maintenance::{Operation, forked_archive};
 use node::Hub;
 use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;
@@ -31,6 +31,10 @@ impl ObjectStores {
         let described =
             if view.backup.is_enabled() { Box::pin(self.publish_descriptor(&view)).await } else { Ok(()) };
         let statuses = hub.maintenance_of_all().await?;
+        // The verdict on a fork needs the progress in the shared archive.
+        if described.is_err() && statuses.iter().any(|it| it.state.is_contested()) {
+            return described.map(|()| true);
+        }
         if let Some(behind) = statuses.iter().find(|it| it.state.config.generation < view.backup.generation) {
             let before = &behind.state.config;
             // Leaving a location must not evade a takeover there. The ownership watcher retries.
@@ -87,7 +91,8 @@ impl ObjectStores {
     /// Enters the hub's archive in its history, and then writes its descriptor.
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), OperationError> {
         // A late descriptor without a record would pass for the hub's newest archive.
-        if self.record_ownership(view, &view.backup.url, None).await? == Ownership::Undecided {
+        let ownership = self.record_ownership(view, &view.backup.url, None).await?;
+        if ownership == Ownership::Undecided {
             return Ok(());
         }
         let placements = self.node.catalog().placements(view.id).await?;
@@ -101,6 +106,7 @@ impl ObjectStores {
             started: self.node.now().into(),
             keep_days: view.backup.keep_days,
             recovered_lineage,
+            is_abandoned: ownership == Ownership::Superseded,
         };
         Ok(self.bucket(&view.backup.url)?.describe(descriptor).await?)
     }
@@ -111,11 +117,19 @@ impl ObjectStores {
         let audit = self.node.catalog().audit_events(0, 1).await?.last;
         let (backups, settings) =
             (self.node.catalog().backups().await?, self.node.catalog().cluster_settings().await?);
-        let mut hubs = Vec::new();
+        let (mut hubs, mut urls) = (Vec::new(), BTreeSet::new());
         for view in self.node.catalog().hubs().await?.into_iter().filter(|hub| hub.deleted.is_none()) {
             let is_waiting = view.origin.is_some()
                 && awaits_takeover(&view, &self.node.current_hub(&view.name).await?.1).await?;
             let url = if is_waiting { String::new() } else { view.backup.url };
+            // Copies of a cluster share their snapshots' names, so one that gave way must not write any.
+            let is_forked = backups.branches.contains(&view.backup.archive)
+                && super::status(&self.node, &view.name)
+                    .await?
+                    .freezes
+                    .iter()
+                    .any(|it| forked_archive(it).is_some());
+            urls.extend((!is_forked).then(|| url.clone()));
             hubs.push(CatalogHub { name: view.name, url, archive: view.backup.archive, origin: view.origin });
         }
         let lock = if settings.lock() == Lock::Locked { Lock::Locked } else { Lock::Open };
@@ -137,10 +151,9 @@ impl ObjectStores {
             default_backup: backups.default,
             settings: SetClusterSettings { lock: lock.into(), needs_approval: settings.needs_approval },
         };
-        let mut urls: BTreeSet<&str> = snapshot.hubs.iter().map(|hub| hub.url.as_str()).collect();
-        urls.retain(|url| !url.is_empty() && only.is_none_or(|only| only == *url));
+        urls.retain(|url| !url.is_empty() && only.is_none_or(|only| only == url));
         let mut outcome = Ok(());
-        for url in urls {
+        for url in &urls {
             let upload = async {
                 self.check_store(url).await?;
                 Ok(self.bucket(url)?.put_catalog(&snapshot).await?)

@@ -53,7 +53,7 @@ pub fn progress(Transferred { bytes, total }: Transferred, elapsed: Duration) ->
 }
 
 /// The progress or receipt of a restore.
-pub fn restore(job: &RestoreJob) -> api::Restore {
+pub(super) fn restore(job: &RestoreJob) -> api::Restore {
     let (began, updated): (_, engine::time::Timestamp) = (job.began.into(), job.updated.into());
     let (state, elapsed) = match job.stage() {
         RestoreStage::Staging if !job.error.is_empty() => (RestoreState::Staging, Duration::ZERO),
@@ -103,6 +103,10 @@ impl BackupService {
             };
             let problem = problem.filter(|(code, _)| key.is_ok() || **code != codes::BACKUP_LAGGING);
             let problem = problem.or_else(|| Some((&codes::BACKUP_KEY, key.clone().err()?)));
+            let problem = match problem {
+                None => self.name_warning(&view.name).await,
+                Some((code, detail)) => Some(warning(code, name_hub(&detail, &view.name))),
+            };
             let config = Some(&view.backup).filter(|it| it.is_enabled());
             HubBackupStatus {
                 hub: view.name.clone(),
@@ -111,7 +115,7 @@ impl BackupService {
                 keep_days: config.map(|it| it.keep_days),
                 rpo_ms: config.and(rpo).map(millis),
                 freezes,
-                problem: problem.map(|(code, detail)| warning(code, name_hub(&detail, &view.name))),
+                problem,
                 verification,
                 encryption_key: key.unwrap_or_default(),
             }

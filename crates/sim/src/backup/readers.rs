@@ -183,8 +183,9 @@ pub(super) async fn backup_catches_up(run: &Run) -> Result<(), Violation> {
     let may_drop = world.nodes.len() > 1
         || world.setup.backup.as_ref().is_some_and(|it| it.unarchived_bytes < usize::MAX);
     world.checkers.references.iter().try_for_each(|reference| {
-        let progress = &reference.last().1.maintenance.progress;
-        BackupCatchesUp.require(!progress.is_forked && (may_drop || progress.gaps == 0), || {
+        let state = &reference.last().1.maintenance;
+        let progress = &state.progress;
+        BackupCatchesUp.require(!state.is_contested() && (may_drop || progress.gaps == 0), || {
             format!("a gap or fork without cause: {progress:?}")
         })
     })

@@ -1,14 +1,17 @@
 //! Hub histories on a running node. Their format and rules are in `archive::history`.
 
 mod expiry;
+mod fork;
 mod lookup;
 mod ownership;
+mod reused_names;
 mod takeover;
 mod watcher;
 
 use std::sync::Arc;
 
 use archive::history::{Histories, LocalCatalog};
+pub(super) use fork::{ForkChecks, fork_error};
 pub use lookup::HubHistory;
 pub(super) use ownership::Ownership;
 use procedures::OperationError;
@@ -19,6 +22,7 @@ use super::{BackupService, ObjectStores};
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     watcher::spawn(service, tasks);
+    reused_names::spawn(service, tasks);
     expiry::spawn(service, tasks);
 }
 

@@ -89,12 +89,23 @@ impl ObjectStores {
             return Ok(Some(Ownership::Undecided));
         }
         let mut history = catalog.history_of(hub, &histories).cloned();
-        let (record, is_superseded) = match catalog.decide(hub, url, history.as_ref(), forced) {
+        let decision = catalog.decide(hub, url, history.as_ref(), forced);
+        if let (Decision::Append(record) | Decision::Superseded(Some(record)), Some(history)) =
+            (&decision, &mut history)
+            && catalog.backups.branches.contains(&record.archive)
+            && history.founding(&record.archive).is_none()
+        {
+            let verdict = Box::pin(self.judge_fork(hub, history, record.clone())).await?;
+            history.push(verdict);
+            history.save(&self.bucket(url)?).await?;
+            return Ok(None);
+        }
+        let (record, is_superseded) = match decision {
             Decision::Current => (None, false),
             Decision::Superseded(record) => (record, true),
             // A hub that can never write again must not fence one that can.
             Decision::Append(record)
-                if history.is_some() && !record.cause().is_end() && self.is_fenced(hub).await? =>
+                if history.is_some() && !record.cause().is_end() && self.is_barred(hub).await? =>
             {
                 let is_new = histories.of_archive(&record.archive).is_none();
                 (is_new.then(|| record.followed_by(Cause::Abandoned, catalog.now)), true)
@@ -105,6 +116,7 @@ impl ObjectStores {
         if let Some(history) = &history {
             if is_superseded && !archive::mutants::active("only-claims-fence") {
                 self.fence(hub, history, &catalog).await?;
+                self.note_owner((hub.id.0, url), history, &catalog).await?;
             }
             // Partition leaders read the claim, also without a catalog quorum and in release 0.1.0.
             if is_takeover && let Some((archive, _)) = histories.archives.get(&history.head().archive) {
@@ -125,9 +137,22 @@ impl ObjectStores {
             Some(history) => history.save(&bucket).await?,
             None => true,
         };
+        if let Some(history) = history.as_mut().filter(|_| is_saved && is_takeover) {
+            history.claim = None;
+            self.note_owner((hub.id.0, url), history, &catalog).await?;
+        }
         // A new owner that is backed up elsewhere detaches in the next round.
         let is_complete = is_saved && (!is_takeover || hub.backup.url == url);
         Ok(is_complete.then_some(if is_superseded { Ownership::Superseded } else { Ownership::Recorded }))
+    }
+
+    /// Whether the hub is fenced, or may still have to give way to a copy.
+    async fn is_barred(&self, view: &HubView) -> Result<bool, OperationError> {
+        let (_, hub) = self.node.current_hub(&view.name).await?;
+        let statuses = hub.maintenance_of_all().await?;
+        let has_left = |shared: &str| shared != view.backup.archive;
+        Ok(statuses.iter().any(|it| it.state.forked_from().is_some_and(has_left))
+            || self.is_fenced(view).await?)
     }
 
     async fn is_fenced(&self, view: &HubView) -> Result<bool, OperationError> {

@@ -6,12 +6,13 @@ use archive::history::{Cause, Histories, History, activity, incarnation};
 use archive::{Error, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{Activity, Origin, TAKEOVER_SINCE, Takeover};
+use engine::partition::maintenance::forked_archive;
 use engine::time::Timestamp;
 use procedures::OperationError;
 
 use super::watcher::CHECK_INTERVALS;
-use crate::backup::BackupService;
 use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
+use crate::backup::{BackupService, status};
 
 /// Upload intervals within which even an idle owner writes a head.
 const SILENT_INTERVALS: u32 = CHECK_INTERVALS + 3;
@@ -58,11 +59,14 @@ impl BackupService {
         // The source may be an older copy of the hub's own location.
         let restored =
             at_source.of_archive(&plan.point.archive.id).filter(|it| own.is_none_or(|own| own.id != it.id));
+        // The history may not show yet that this copy gives way.
+        let is_forked = own.is_some()
+            && status(&self.node, &name).await?.freezes.iter().any(|it| forked_archive(it).is_some());
         let origin = &mut plan.job.origin;
         for (url, histories, history) in [(own_url, &at_own, own), (source.as_str(), &at_source, restored)] {
             let Some(history) = history else { continue };
             let highest = history.records.iter().map(|it| it.lineage).max().unwrap_or(0);
-            let (is_owned, head) = (catalog.owns(history), history.head());
+            let (is_owned, head) = (catalog.owns(history) && !is_forked, history.head());
             origin.lineage =
                 origin.lineage.max(highest.saturating_add(if is_owned { 1 } else { LINEAGE_LEAP }));
             if is_owned || origin.supersedes {

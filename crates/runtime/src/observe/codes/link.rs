@@ -66,4 +66,9 @@ super::codes! { LINK_CODES
         "Nothing was deleted."
         "`outlast backup expire HUB --dry-run` shows why each archive is kept."
     }
+    Warning HUB_NAME_REUSED "OL-6052" "two clusters have a task hub of this name" {
+        "Another cluster took the hub over, and a new hub was then created here under its name, perhaps by a client that still connects here."
+        "They are separate hubs. Both accept writes, and neither sees the other's instances."
+        "Send clients and workers to the owner and delete this hub, or take the other back with the command that `outlast backup status HUB` prints."
+    }
 }

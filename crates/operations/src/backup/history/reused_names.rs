@@ -1,0 +1,114 @@
+//! Warns of a hub that was created under a name which another cluster has taken over. Both accept writes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use archive::history::{Cause, History, LocalCatalog};
+use engine::catalog::backup::SupersededName;
+use engine::catalog::{Command, HubView};
+use futures_util::future::BoxFuture;
+use node::jobs::{Job, JobError, JobSpec, Next};
+use procedures::OperationError;
+use runtime::observe::codes::{self, Code};
+use runtime::observe::metrics::BackupReporter;
+use runtime::tasks::Supervisor;
+
+use super::watcher::CHECK_INTERVALS;
+use crate::backup::{BackupService, ObjectStores, is_in_use, report};
+
+fn is_successor(view: &HubView, entry: &SupersededName) -> bool {
+    view.name == entry.name && view.id.0 > entry.hub && view.deleted.is_none()
+}
+
+fn warning(view: &HubView, entry: &SupersededName) -> Option<(&'static Code, String)> {
+    let SupersededName { name, url, archive, .. } = entry;
+    let is_declared =
+        view.origin.as_ref().is_some_and(|it| it.supersedes || it.rehearsal || view.backup.link.is_some());
+    (is_successor(view, entry) && !is_declared).then(|| {
+        let cause = format!(
+            "another cluster took over {name:?}, and this is a separate hub of that name; delete it, or take the other \
+             back with `outlast hub restore {name} --from {url} --archive {archive} --replace`"
+        );
+        (&codes::HUB_NAME_REUSED, cause)
+    })
+}
+
+impl BackupService {
+    /// The warning for a hub, if it needs one. It does not read the store.
+    pub fn name_warning<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Option<api::Warning>> {
+        Box::pin(async move {
+            let catalog = self.node.catalog();
+            let entry = catalog.backups().await.ok()?.superseded.into_iter().find(|it| it.name == hub)?;
+            let (code, cause) = catalog.hubs().await.ok()?.iter().find_map(|it| warning(it, &entry))?;
+            Some(report::warning(code, cause))
+        })
+    }
+}
+
+impl ObjectStores {
+    /// Makes the catalog remember that another cluster owns the history of the hub with this id, or forget it.
+    pub(super) async fn note_owner(
+        &self,
+        (hub, url): (u32, &str),
+        history: &History,
+        catalog: &LocalCatalog,
+    ) -> Result<(), OperationError> {
+        let head = history.head();
+        let is_free =
+            catalog.owns(history) || head.cause() == Cause::Deleted || history.is_expired(&head.archive);
+        let archive = if is_free { String::new() } else { head.archive.clone() };
+        let entry = SupersededName { name: history.hub.clone(), hub, url: url.to_owned(), archive };
+        let known = catalog.backups.superseded.iter().find(|it| it.name == entry.name);
+        if known.map_or(!is_free, |it| *it != entry && it.hub <= hub) {
+            self.node.catalog().commit_step(Command::SetSuperseded(entry), None).await?;
+        }
+        Ok(())
+    }
+
+    async fn follow_owner(&self, entry: &SupersededName) -> Result<(), OperationError> {
+        let histories = self.histories(&entry.url, &entry.name).await?;
+        let Some(history) = histories.of_archive(&entry.archive) else { return Ok(()) };
+        self.note_owner((entry.hub, &entry.url), history, &self.local_catalog().await?).await
+    }
+}
+
+pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
+    let spec = JobSpec::on_leader("backup name check").when(is_in_use);
+    spec.spawn(&service.node, tasks, service, |service| NameCheck { service, findings: BTreeMap::new() });
+}
+
+struct NameCheck {
+    service: Arc<BackupService>,
+    /// By hub name.
+    findings: BTreeMap<String, BackupReporter>,
+}
+
+impl Job for NameCheck {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let (node, mut in_use) = (&self.service.node, Vec::new());
+            let (entries, layout) = (node.catalog().backups().await?.superseded, node.catalog().cached());
+            let mut earlier = std::mem::take(&mut self.findings);
+            for entry in &entries {
+                let Some(view) = layout.hubs.iter().find(|it| is_successor(it, entry)) else { continue };
+                in_use.push(entry);
+                if let Some((code, cause)) = warning(view, entry) {
+                    let finding = earlier
+                        .remove(&view.name)
+                        .unwrap_or_else(|| node.metrics().backups.reporter(&view.name));
+                    if finding.report(None, Some((code, cause.clone()))) {
+                        tracing::warn!(code = code.id, hub = view.name, cause, "{}", code.title);
+                    }
+                    self.findings.insert(view.name.clone(), finding);
+                }
+            }
+            drop(earlier);
+            for entry in in_use {
+                if let Err(why) = Box::pin(self.service.stores.follow_owner(entry)).await {
+                    tracing::debug!(hub = entry.name, %why, "the owner of a reused name is unknown");
+                }
+            }
+            Ok(Next::Poll(node.config().backup.interval * CHECK_INTERVALS))
+        })
+    }
+}

@@ -1,0 +1,37 @@
+//! Tells a segment that a copy of this cluster has uploaded from one of an earlier leader.
+
+use archive::fork::FoundSegment;
+use archive::objects::LogEntry;
+use archive::{Archive, Error};
+use futures_util::future::BoxFuture;
+use partition::maintenance::MaintenanceStatus;
+
+/// The newest segment of a partition, unless its progress records it.
+pub fn unrecorded_segment<'a>(
+    archive: &'a Archive,
+    partition: u32,
+    status: &MaintenanceStatus,
+) -> BoxFuture<'a, Result<Option<FoundSegment>, Error>> {
+    let progress = &status.state.progress;
+    Box::pin(FoundSegment::newest(archive, partition, if progress.run == 0 { 0 } else { progress.upto }))
+}
+
+/// Whether this cluster cannot have uploaded a segment. Its leaders upload only committed entries, at `upto + 1`.
+///
+/// `confirmed` must come from a quorum read that began after the segment was read. `local` is the status of any replica
+/// with its first unarchived entries, which may lag.
+pub fn is_foreign(
+    segment: &FoundSegment,
+    confirmed: &MaintenanceStatus,
+    local: Option<&(MaintenanceStatus, Vec<LogEntry>)>,
+) -> bool {
+    let (progress, next) = (&confirmed.state.progress, segment.position().next);
+    progress.run == 0
+        || segment.first > progress.upto + 1
+        || segment.commands().any(|(index, _)| index > confirmed.last_command)
+        || (segment.first == confirmed.first_retained && next.is_some() && next != confirmed.pending_since)
+        || local.is_some_and(|(status, entries)| {
+            status.first_retained == segment.first
+                && entries.iter().zip(&segment.entries).any(|it| it.0 != it.1)
+        })
+}
