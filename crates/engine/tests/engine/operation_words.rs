@@ -1,8 +1,9 @@
 //! Transcript verbs for services, drills, backups, restores, links and recoveries in the catalog.
 
 use engine::catalog::backup::{
-    BranchArchive, ChangeLink, CutPoint, Founding, JoinLink, LinkConfig, LinkStep, ObservedRecord, Origin,
-    Promotion, RestoreJob, RestoreStep, SetBackup, SupersededName, Transferred, UpdateRestore, backups,
+    BranchArchive, ChangeLink, CutPoint, Founding, JoinLink, LinkConfig, LinkStep, ObservedRecord,
+    OfflineFailover, OfflineStep, Origin, Promotion, Relocation, RestoreJob, RestoreStep, SetBackup,
+    SupersededName, Transferred, UpdateRestore, backups,
 };
 use engine::catalog::drills::{
     Drill, DrillStep, Fault, Progress, StopFault, StoredReport, UpdateDrill, drills,
@@ -167,6 +168,7 @@ fn founded(line: &Line<'_>) -> (CreateHub, Origin, AdoptLineage) {
             archive: "a1".into(),
             cut,
             rehearsal: line.value("rehearsal") == "yes",
+            attested: line.value("attested") == "yes",
             ..Origin::default()
         },
         AdoptLineage { lineage, lease: 7, ..AdoptLineage::default() },
@@ -217,6 +219,18 @@ fn link(line: &Line<'_>) -> LinkStep {
         }
         "retire" => LinkStep::Retire(line.small("id")),
         "leave" => LinkStep::Leave(()),
+        "abandon" => LinkStep::Abandon(()),
+        "settle" => LinkStep::Settle(line.number("id")),
+        "offline" => {
+            let state = OfflineFailover { version: line.number("version"), holders: nodes };
+            LinkStep::Offline(OfflineStep { state, ..OfflineStep::default() })
+        }
+        "relocate" => LinkStep::Relocate(Relocation {
+            from: line.value("from"),
+            offline_version: line.number("version"),
+            url: line.value("to"),
+            ..Relocation::default()
+        }),
         other => panic!("no link step {other:?}"),
     }
 }
@@ -298,6 +312,9 @@ pub(crate) fn show(machine: &Machine, subject: &str) -> String {
         }),
         "restore-errors" => lines(&machine.see(backups).restores, |it| format!("{} {:?}", it.id, it.error)),
         "unarchived" => lines(&machine.see(backups).restores, |it| format!("{} {:?}", it.id, it.unarchived)),
+        "pending-fences" => lines(&machine.see(backups).fences, |it| {
+            format!("fence {} {} {} promotion={}", it.id, it.hub, it.url, it.is_promotion)
+        }),
         "links" => lines(&machine.see(backups).links, |it| {
             format!(
                 "link {} reserved={} record={} {:?} {:?}",

@@ -57,6 +57,9 @@ pub struct Origin {
     /// The hub writes nothing to its source and sends no webhooks. From cluster version 6 on.
     #[prost(bool, tag = "7")]
     pub rehearsal: bool,
+    /// The hub is a standby that was promoted without its store. From cluster version 6 on.
+    #[prost(bool, tag = "8")]
+    pub attested: bool,
 }
 
 /// The owner of a hub when its restore was planned.

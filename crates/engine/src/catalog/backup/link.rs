@@ -1,11 +1,11 @@
 //! This cluster's side of each link. Field numbers are never reused.
 //!
 //! The ownership records in the store decide which cluster owns a hub. The catalog only reserves the hub's name on a
-//! standby, and creates or retires the hub after a record has moved it.
+//! standby, and creates or retires the hub after a record has moved it. The exception is an [`OfflineFailover`].
 
 use bytes::Bytes;
 
-use super::{Origin, SetBackup};
+use super::{BACKUP_SINCE, KEEP_DAYS, Origin, RELOCATION_SINCE, SetBackup};
 use crate::catalog::rows::{self, HubRow};
 use crate::catalog::{AdminOp, AuditText, CreateHub, Effect, Placed, Refusal, Reply, State, is_hub_name};
 use crate::id::HubId;
@@ -44,14 +44,69 @@ pub struct LinkRow {
     /// Why the link cannot advance; empty if it can.
     #[prost(string, tag = "6")]
     pub problem: String,
+    /// Set while `observed` is a record that no store has.
+    #[prost(message, optional, tag = "7")]
+    pub offline: Option<OfflineFailover>,
+    /// The location to which the owner is to move the hub's backup and the link.
+    #[prost(message, optional, tag = "8")]
+    pub moving: Option<SetBackup>,
 }
 
 impl Row for LinkRow {}
 
+impl LinkRow {
+    /// [`OfflineFailover::version`], or 0.
+    pub fn offline_version(&self) -> u64 {
+        self.offline.as_ref().map_or(0, |it| it.version)
+    }
+}
+
+/// A failover that rests on an operator's attestation instead of the store.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct OfflineFailover {
+    /// Counts its steps from 1, which rejects those of a deposed leader.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// The nodes whose tables hold the chosen cut; empty until one is chosen.
+    #[prost(uint64, repeated, tag = "2")]
+    pub holders: Vec<u64>,
+}
+
+/// Starts or advances an [`OfflineFailover`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct OfflineStep {
+    /// Its next state.
+    #[prost(message, required, tag = "1")]
+    pub state: OfflineFailover,
+    /// Replaces the catalog's record.
+    #[prost(message, required, tag = "2")]
+    pub observed: ObservedRecord,
+}
+
+/// Binds a link, and its hub's backup, to the records in a store.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Relocation {
+    /// Must equal [`LinkRow::url`].
+    #[prost(string, tag = "1")]
+    pub from: String,
+    /// Must equal [`LinkRow::offline_version`].
+    #[prost(uint64, tag = "2")]
+    pub offline_version: u64,
+    /// The store, which may be the same one.
+    #[prost(string, tag = "3")]
+    pub url: String,
+    /// The record from which to read on.
+    #[prost(message, required, tag = "4")]
+    pub observed: ObservedRecord,
+    /// See [`LinkConfig::lease_ms`].
+    #[prost(uint64, tag = "5")]
+    pub lease_ms: u64,
+}
+
 /// A copy of an ownership record.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ObservedRecord {
-    /// Never decreases.
+    /// Never decreases within one store.
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// Where a standby sends clients.
@@ -72,7 +127,7 @@ pub struct ChangeLink {
     #[prost(uint32, tag = "2")]
     pub reserved: u32,
     /// Absent if a later version wrote the entry.
-    #[prost(oneof = "LinkStep", tags = "3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "LinkStep", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub step: Option<LinkStep>,
 }
 
@@ -100,6 +155,18 @@ pub enum LinkStep {
     /// Removes the row. A hub stays, as an ordinary one.
     #[prost(message, tag = "9")]
     Leave(()),
+    /// Takes over without the store.
+    #[prost(message, tag = "10")]
+    Offline(OfflineStep),
+    /// Continues in a store.
+    #[prost(message, tag = "11")]
+    Relocate(Relocation),
+    /// Removes the row although the store still has the link. An owner gets a pending fence.
+    #[prost(message, tag = "12")]
+    Abandon(()),
+    /// Removes the pending fence with this id. It needs no row.
+    #[prost(uint64, tag = "13")]
+    Settle(u64),
 }
 
 /// Enters a link on either side.
@@ -143,6 +210,18 @@ pub struct Promotion {
 }
 
 impl ChangeLink {
+    /// The first cluster version that knows the step.
+    pub fn since(&self) -> u32 {
+        use LinkStep as Step;
+        match &self.step {
+            Some(Step::Offline(_) | Step::Relocate(_) | Step::Abandon(()) | Step::Settle(_)) => {
+                RELOCATION_SINCE
+            }
+            Some(Step::Promote(it)) if it.origin.attested => RELOCATION_SINCE,
+            Some(_) | None => BACKUP_SINCE,
+        }
+    }
+
     /// Operation, target and detail of the audit event, if the step has one. The words never change.
     pub fn audit_text(&self) -> Option<AuditText> {
         let (operation, detail) = match self.step.as_ref()? {
@@ -151,7 +230,13 @@ impl ChangeLink {
             LinkStep::Promote(it) => (AdminOp::PromoteStandby, format!("lineage {}", it.origin.lineage)),
             LinkStep::Retire(_) => (AdminOp::RetireOwner, String::new()),
             LinkStep::Leave(()) => (AdminOp::LeaveLink, String::new()),
-            LinkStep::Observe(_) | LinkStep::Report(_) | LinkStep::Assign(_) => return None,
+            LinkStep::Abandon(()) => (AdminOp::LeaveLink, "without the store".to_owned()),
+            LinkStep::Relocate(it) => (AdminOp::RelocateLink, it.url.clone()),
+            LinkStep::Observe(_)
+            | LinkStep::Report(_)
+            | LinkStep::Assign(_)
+            | LinkStep::Offline(_)
+            | LinkStep::Settle(_) => return None,
         };
         Some((operation, self.hub.clone(), detail))
     }
@@ -166,6 +251,23 @@ pub(super) fn links(tx: &Transaction<'_>) -> Loaded<Vec<LinkRow>> {
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }
 
+/// Whether a step was decided before the link went offline, came back or moved.
+fn is_outdated(link: &LinkRow, step: &LinkStep) -> bool {
+    let version = link.offline_version();
+    match step {
+        LinkStep::Offline(it) => it.state.version != version + 1 || (version == 0 && link.reserved == 0),
+        LinkStep::Relocate(it) => it.from != link.url || it.offline_version != version,
+        LinkStep::Promote(it) => match &link.offline {
+            Some(offline) => {
+                !it.origin.attested || it.founders.iter().any(|id| !offline.holders.contains(id))
+            }
+            None => it.origin.attested,
+        },
+        LinkStep::Observe(_) | LinkStep::Assign(_) | LinkStep::Retire(_) | LinkStep::Leave(()) => version > 0,
+        LinkStep::Join(_) | LinkStep::Report(_) | LinkStep::Abandon(()) | LinkStep::Settle(_) => false,
+    }
+}
+
 impl State<'_> {
     /// Whether a link holds this hub name. It reads no row in a cluster that has never used backup.
     pub(in crate::catalog) fn is_linked(&self, hub: &str) -> Loaded<bool> {
@@ -175,6 +277,7 @@ impl State<'_> {
     pub(in crate::catalog) fn change_link(&mut self, command: &ChangeLink) -> Loaded<Reply> {
         let refusal = match (self.tx.get::<LinkRow>(&key(&command.hub))?, &command.step) {
             (None, Some(LinkStep::Join(join))) => self.join_link(&command.hub, join)?,
+            (_, Some(LinkStep::Settle(id))) => self.remove_pending_fence(*id).map(|()| None)?,
             (None, _) | (_, None) => Some(Refusal::NotFound),
             (Some(link), _) if link.reserved != command.reserved => Some(Refusal::PlanOutdated),
             (Some(link), Some(step)) => self.advance_link(link, step)?,
@@ -208,8 +311,11 @@ impl State<'_> {
     }
 
     fn advance_link(&mut self, mut link: LinkRow, step: &LinkStep) -> Loaded<Option<Refusal>> {
+        if is_outdated(&link, step) {
+            return Ok(Some(Refusal::PlanOutdated));
+        }
         match step {
-            LinkStep::Join(_) => return Ok(Some(Refusal::Linked)),
+            LinkStep::Join(_) | LinkStep::Settle(_) => return Ok(Some(Refusal::Linked)),
             LinkStep::Observe(observed) if observed.number < link.observed.number => return Ok(None),
             LinkStep::Observe(observed) => link.observed = observed.clone(),
             LinkStep::Report(problem) => link.problem.clone_from(problem),
@@ -230,8 +336,17 @@ impl State<'_> {
                 }
                 self.reserve_hub_id(&mut link);
             }
-            LinkStep::Leave(()) => {
+            LinkStep::Offline(OfflineStep { state, observed }) => {
+                (link.offline, link.observed) = (Some(state.clone()), observed.clone());
+                link.problem.clear();
+                self.next_backup_generation();
+            }
+            LinkStep::Relocate(relocation) => self.relocate(&mut link, relocation)?,
+            LinkStep::Leave(()) | LinkStep::Abandon(()) => {
                 if let Some(mut row) = self.row(&link.hub)? {
+                    if *step == LinkStep::Abandon(()) && link.offline.is_none() {
+                        self.add_pending_fence(&link)?;
+                    }
                     self.store_with_link(&mut row, None)?;
                 }
                 self.tx.remove(key(&link.hub))?;
@@ -242,10 +357,39 @@ impl State<'_> {
         Ok(None)
     }
 
+    /// Handles a change of a linked hub's location, which takes effect only with [`LinkStep::Relocate`].
+    pub(super) fn request_relocation(&mut self, row: &HubRow, command: &SetBackup) -> Loaded<Option<Reply>> {
+        if !self.has_cluster_version(RELOCATION_SINCE) {
+            return Ok(None);
+        }
+        let Some(mut link) = self.tx.get::<LinkRow>(&key(&row.name))? else { return Ok(None) };
+        if command.url.is_empty() {
+            return Ok(Some(Reply::Refused(Refusal::Linked)));
+        }
+        let moving = Some(command.clone()).filter(|it| it.url != link.url);
+        if moving != link.moving {
+            link.moving = moving;
+            self.tx.put(key(&row.name), &link)?;
+        }
+        Ok(link.moving.map(|_| Reply::Done(row.view())))
+    }
+
+    fn relocate(&mut self, link: &mut LinkRow, to: &Relocation) -> Loaded<()> {
+        (link.url, link.observed, link.offline) = (to.url.clone(), to.observed.clone(), None);
+        link.problem.clear();
+        self.next_backup_generation();
+        let Some(mut row) = self.row(&link.hub)? else { return Ok(()) };
+        let keep_days = row.backup.as_ref().map_or(KEEP_DAYS, |it| it.keep_days);
+        let unchanged = SetBackup { url: to.url.clone(), keep_days, ..SetBackup::default() };
+        self.configure_backup(&mut row, &link.moving.take_if(|it| it.url == to.url).unwrap_or(unchanged));
+        let config = LinkConfig { cluster: self.meta.backup_cluster.clone(), lease_ms: to.lease_ms };
+        self.store_with_link(&mut row, Some(config))
+    }
+
     fn reserve_hub_id(&mut self, link: &mut LinkRow) {
         self.meta.hubs += 1;
         self.next_backup_generation();
-        link.reserved = self.meta.hubs;
+        (link.reserved, link.moving) = (self.meta.hubs, None);
         link.nodes.clear();
     }
 
@@ -278,7 +422,10 @@ impl State<'_> {
         self.configure_backup(&mut row, &backup);
         self.restored_lease(id, &command, adopted, None)?;
         let config = LinkConfig { cluster: self.meta.backup_cluster.clone(), lease_ms: *lease_ms };
-        self.store_with_link(&mut row, Some(config))?;
+        self.store_with_link(&mut row, Some(config).filter(|_| !origin.attested))?;
+        if origin.attested {
+            self.add_pending_fence(link)?;
+        }
         self.meta.cluster_settings.get_or_insert_default().version += 1;
         self.effects.push(Effect::Open(row.view()));
         Ok(None)

@@ -1,5 +1,6 @@
 //! Where each hub is backed up, and the restores in progress. Needs cluster version 5.
 
+mod fence;
 mod job;
 mod link;
 mod ownership;
@@ -8,11 +9,15 @@ mod restore;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
+pub use fence::PendingFence;
 pub use job::{
     Activity, CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Takeover, Transferred,
     UpdateRestore,
 };
-pub use link::{ChangeLink, JoinLink, LinkConfig, LinkRow, LinkStep, ObservedRecord, Promotion};
+pub use link::{
+    ChangeLink, JoinLink, LinkConfig, LinkRow, LinkStep, ObservedRecord, OfflineFailover, OfflineStep,
+    Promotion, Relocation,
+};
 pub use ownership::{BranchArchive, SupersededName};
 
 use super::replicas::find_hub;
@@ -25,6 +30,8 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 pub const BACKUP_SINCE: u32 = 5;
 /// The cluster version that [`Origin::takeover`] and [`Origin::rehearsal`] need.
 pub const TAKEOVER_SINCE: u32 = 6;
+/// The cluster version that moving a link, a failover without the store and a [`PendingFence`] need.
+pub const RELOCATION_SINCE: u32 = 6;
 /// Retention period unless the operator sets another.
 pub const KEEP_DAYS: u32 = 7;
 /// Longest retention period.
@@ -95,6 +102,9 @@ pub struct Backups {
     /// The links that this cluster is part of, by hub name.
     #[prost(message, repeated, tag = "175")]
     pub links: Vec<LinkRow>,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "176")]
+    pub fences: Vec<PendingFence>,
 }
 
 /// Reads the cluster default and the restores.
@@ -108,6 +118,7 @@ pub fn backups(rows: &WorkingSet) -> Result<Backups, Needs> {
         superseded: meta.superseded,
         restores: restore::jobs(&tx)?,
         links: link::links(&tx)?,
+        fences: fence::pending(&tx)?,
     })
 }
 
@@ -125,6 +136,9 @@ impl State<'_> {
         }
         if row.volatile && !command.url.is_empty() {
             return Ok(Reply::Refused(Refusal::Invalid));
+        }
+        if let Some(reply) = self.request_relocation(&row, command)? {
+            return Ok(reply);
         }
         if row.backup.as_ref().is_some_and(|it| (&it.url, it.keep_days) == (&command.url, command.keep_days))
         {

@@ -151,7 +151,7 @@ impl Command {
                 .needs(TAKEOVER_SINCE, it.origin.rehearsal || it.origin.takeover.is_some()),
             Self::BranchArchive(_) | Self::SetSuperseded(_) => Policy::bookkeeping(TAKEOVER_SINCE),
             Self::UpdateRestore(it) => Policy::job_step(it.audit_text(), it.since()),
-            Self::ChangeLink(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE),
+            Self::ChangeLink(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE).needs(it.since(), true),
             Self::SetRecoveryPolicy(it) => Policy::of(it.policy.operation(), &it.hub, &it.policy.to_string()),
             Self::BeginRecovery(it) => Policy::of(Op::BeginRecovery, &it.name, &format!("plan {}", it.plan)),
             Self::UpdateRecovery(it) => Policy::job_step(it.audit_text(), it.since()),

@@ -172,6 +172,8 @@ admin_operations! {
         RetireOwner: "retire-owner", 5, Never, Never, Same;
         /// Leave a deleted link
         LeaveLink: "leave-link", 5, Never, Never, Same;
+        /// Continue a link in a new or returned store
+        RelocateLink: "relocate-link", 6, Never, Never, Same;
         /// Change the data-loss handler
         SetDataLossHandler: "set-recovery-policy", 5, Since(6), Never, Exempt;
         /// Set a recovery policy with automatic recovery

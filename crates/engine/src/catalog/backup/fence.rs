@@ -1,0 +1,65 @@
+//! Ownership decisions that were taken without a link's store, and that the store does not show yet.
+//!
+//! They are rows of their own, because they must outlast the link, a move of the backup and the hub itself.
+
+use bytes::Bytes;
+
+use super::LinkRow;
+use crate::catalog::{State, rows};
+use crate::partition::command::Moment;
+use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
+
+/// A store in which the other cluster of a link may still find itself entitled to the hub.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PendingFence {
+    /// The backup generation at which it was added.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The hub's name.
+    #[prost(string, tag = "2")]
+    pub hub: String,
+    /// The object store.
+    #[prost(string, tag = "3")]
+    pub url: String,
+    /// The link's last ownership record in this catalog.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub record: Bytes,
+    /// Whether a standby was promoted. Otherwise an owner has left the link.
+    #[prost(bool, tag = "5")]
+    pub is_promotion: bool,
+    /// When it was added.
+    #[prost(message, required, tag = "6")]
+    pub since: Moment,
+}
+
+impl Row for PendingFence {}
+
+fn key(id: u64) -> Key {
+    KeyBuilder::table(rows::PENDING_FENCE).number(id).key()
+}
+
+pub(super) fn pending(tx: &Transaction<'_>) -> Loaded<Vec<PendingFence>> {
+    let page = tx.range(&Range::all(KeyBuilder::table(rows::PENDING_FENCE), usize::MAX))?;
+    Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
+}
+
+impl State<'_> {
+    pub(super) fn add_pending_fence(&mut self, link: &LinkRow) -> Loaded<()> {
+        let fence = PendingFence {
+            id: self.next_backup_generation(),
+            hub: link.hub.clone(),
+            url: link.url.clone(),
+            record: link.observed.record.clone(),
+            is_promotion: link.offline.is_some(),
+            since: self.at.into(),
+        };
+        self.tx.put(key(fence.id), &fence)?;
+        Ok(())
+    }
+
+    pub(super) fn remove_pending_fence(&mut self, id: u64) -> Loaded<()> {
+        self.next_backup_generation();
+        self.tx.remove(key(id))?;
+        Ok(())
+    }
+}
