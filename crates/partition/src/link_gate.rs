@@ -86,6 +86,10 @@ impl LinkGate {
         self.state.send_modify(|state| {
             let Some(link) = &state.config.link else { return };
             let is_permitted = record.permits(&link.cluster, self.lineage);
+            // Only the store to which the link has moved can renew the lease.
+            if is_permitted && record.moved.is_some() {
+                return;
+            }
             let other = if record.owner.cluster == link.cluster { &record.standby } else { &record.owner };
             let until = if is_permitted { deadline(sent_at, link.lease_ms) } else { 0 };
             self.open_until.store(until, Ordering::Relaxed);

@@ -172,7 +172,7 @@ impl LocalCatalog {
         let is_claimed = history.claim.as_ref().is_some_and(|it| it.by == LINK_CLAIMANT);
         hub.origin.as_ref().is_some_and(|it| !it.supersedes && it.lineage > history.head().lineage)
             && self.backups.restores.iter().all(|job| job.id != hub.id.0)
-            && (hub.backup.link.is_some() || is_claimed)
+            && (hub.backup.link.is_some() || is_claimed || hub.origin.as_ref().is_some_and(|it| it.attested))
     }
 
     /// The record with which the owner would start the hub's current archive.

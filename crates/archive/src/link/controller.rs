@@ -100,6 +100,10 @@ impl Controller {
             store.notify_owner(known).await?;
         }
         let record = store.read_on(known.number).await?;
+        // Within one link the lineage never falls.
+        if record.lineage < known.lineage {
+            return Err(store.not_found().into());
+        }
         if record != *known {
             host.observe(&record).await?;
         }
@@ -116,6 +120,10 @@ impl Controller {
         let me = host.member().cluster;
         if self.request.0 != record.request.id {
             self.request = (record.request.id, host.monotonic());
+        }
+        // The caller continues in the new store, unless it has a hub to retire first.
+        if record.moved.is_some() && host.lineage().is_none_or(|it| record.is_owned_by(&me, it)) {
+            return Ok(record);
         }
         let is_standby = record.standby.cluster == me && record.state() != State::Ended;
         let proposal = match (host.lineage(), record.founding().filter(|_| record.owner.cluster == me)) {

@@ -5,10 +5,13 @@
 
 mod controller;
 mod objects;
+mod offline;
 mod record;
+mod relocation;
 mod store;
 
 pub use controller::{Controller, Failure, Host, HubState};
 pub use objects::{Heartbeat, Loss, LostRequest};
 pub use record::{Member, Record, Request, StandbyCut, State, Transfer, freeze_reason, frozen_by};
+pub use relocation::Moved;
 pub use store::{LinkStore, pending_request};

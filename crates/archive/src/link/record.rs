@@ -6,6 +6,7 @@ use engine::partition::command::Moment;
 use engine::partition::maintenance::AdoptLineage;
 use engine::time::Timestamp;
 
+use super::Moved;
 use crate::mutants;
 
 /// The owner may start lineages in recoveries that it has not published yet.
@@ -48,7 +49,7 @@ pub struct Member {
 /// The complete state of a link.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Record {
-    /// Counted from 1 per hub name, without gaps.
+    /// Rises per hub name and store, without gaps within one link.
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// Determines which cluster acts next.
@@ -78,6 +79,12 @@ pub struct Record {
     /// The last changes of ownership, oldest first.
     #[prost(message, repeated, tag = "10")]
     pub transfers: Vec<Transfer>,
+    /// Set if the link has ended only in this store.
+    #[prost(message, optional, tag = "11")]
+    pub moved: Option<Moved>,
+    /// When the link last moved. From then on the owner expects the standby in the new store.
+    #[prost(message, optional, tag = "12")]
+    pub moved_at: Option<Moment>,
 }
 
 /// An operator's request to move ownership.
@@ -173,6 +180,9 @@ pub struct Transfer {
     /// Why more may have been lost.
     #[prost(string, tag = "12")]
     pub note: String,
+    /// The store that has `archive`, if the link has left it.
+    #[prost(string, tag = "13")]
+    pub url: String,
 }
 
 impl Transfer {
@@ -244,8 +254,7 @@ impl Record {
     pub(super) fn transfer(&self, to: Member, cut: StandbyCut, now: Timestamp) -> Self {
         let mut next = self.next(State::Active);
         let Request { id, by, frozen_at, ignore_unreachable, .. } = std::mem::take(&mut next.request);
-        (next.lineage, next.highest_lineage) = (cut.adopted.lineage, cut.adopted.lineage);
-        next.transfers.push(Transfer {
+        next.push_transfer(Transfer {
             id,
             by,
             from: self.owner.address.clone(),
@@ -259,13 +268,18 @@ impl Record {
             note: if ignore_unreachable { UNCHECKED_QUEUES.to_owned() } else { String::new() },
             ..Transfer::default()
         });
-        let excess = next.transfers.len().saturating_sub(TRANSFERS_KEPT);
-        next.transfers.drain(..excess);
         Self { owner: to, standby: self.owner.clone(), ..next }
     }
 
+    pub(super) fn push_transfer(&mut self, transfer: Transfer) {
+        (self.lineage, self.highest_lineage) = (transfer.cut.adopted.lineage, transfer.cut.adopted.lineage);
+        self.transfers.push(transfer);
+        let excess = self.transfers.len().saturating_sub(TRANSFERS_KEPT);
+        self.transfers.drain(..excess);
+    }
+
     /// The record that adds to the last receipt.
-    pub(super) fn amend(&self, change: impl FnOnce(&mut Transfer)) -> Self {
+    pub fn amend(&self, change: impl FnOnce(&mut Transfer)) -> Self {
         let mut next = self.next(self.state());
         if let Some(transfer) = next.transfers.last_mut() {
             change(transfer);

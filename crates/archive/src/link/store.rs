@@ -56,7 +56,8 @@ impl LinkStore {
         let hub = &self.hub;
         Error::Unavailable(format!(
             "it lacks the current link record of task hub {hub}, so another store or an older copy is in its place; \
-             check the mount or the endpoint. If the store is lost, run `outlast link delete {hub} --force`"
+             check the mount or the endpoint. If the store is lost, run `outlast link delete {hub} --force` on the owner, \
+             or `outlast link failover {hub} --without-store` on the standby if the owner is lost too"
         ))
     }
 
