@@ -18,7 +18,7 @@ operations! {
     /// Asks the owner to hand a task hub to this cluster without loss.
     fn switch_over(hub: &str) -> HubLink = POST "/api/v1/hubs/{hub}/link/switchover", body: SwitchoverRequest;
     /// Returns what a failover to this cluster would lose now.
-    fn plan_failover(hub: &str) -> FailoverPlan = GET "/api/v1/hubs/{hub}/link/failover";
+    fn plan_failover(hub: &str) -> FailoverPlan = GET "/api/v1/hubs/{hub}/link/failover", query: FailoverQuery;
     /// Takes a task hub over without its owner.
     fn fail_over(hub: &str) -> HubLink = POST "/api/v1/hubs/{hub}/link/failover", body: FailoverRequest;
     /// Returns the receipt of a switchover or failover, with the lost requests.
@@ -40,9 +40,22 @@ pub struct CreateLinkRequest {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct DeleteLinkQuery {
-    /// Leave the link even if the store is unreachable. On the owner, this attests that the standby has not taken over.
+    /// Leave the link even if the store is unreachable. On the owner, this attests that the standby has not taken over and
+    /// will not, or both clusters serve the hub.
     pub force: bool,
+    /// On the standby, erase its copy even if that may be the last one.
+    pub discard_copy: bool,
+}
+
+/// Parameters of a failover plan.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct FailoverQuery {
+    /// Take over with the standby's own copy, because the store is lost or unreachable.
+    pub without_store: bool,
 }
 
 /// Options of a switchover.
@@ -63,12 +76,16 @@ pub struct SwitchoverRequest {
 /// Request to execute a failover plan.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct FailoverRequest {
     /// The plan's hash.
     pub plan: String,
-    /// Attests that the owner is not running. Required unless the link has a lease.
+    /// Attests that the owner is not running. Required unless the plan waits for a lease.
     #[serde(default)]
     pub attest_owner_down: bool,
+    /// As in the request for the plan.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_store: bool,
 }
 
 /// The links of a cluster.
@@ -78,6 +95,9 @@ pub struct LinkList {
     pub schema: u32,
     /// Ordered by hub name.
     pub links: Vec<HubLink>,
+    /// The fences that wait for a store, also those of links that have ended.
+    #[serde(default)]
+    pub warnings: Vec<Warning>,
 }
 
 /// A cluster's side of a link.
@@ -150,6 +170,9 @@ pub struct HubLink {
     /// What an operator must fix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<Warning>,
+    /// The hub's fences that wait for a store.
+    #[serde(default)]
+    pub warnings: Vec<Warning>,
     /// Why the last switchover was aborted, if it was.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub aborted: Option<String>,

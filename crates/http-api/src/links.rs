@@ -4,8 +4,8 @@
 //! scope. So does deleting one. A switchover loses nothing, and is open to the hub's operators.
 
 use api::{
-    CreateLinkRequest, DeleteLinkQuery, FailoverPlan, FailoverRequest, HubLink, LinkList, LinkReceipt,
-    SCHEMA, SwitchoverRequest,
+    CreateLinkRequest, DeleteLinkQuery, FailoverPlan, FailoverQuery, FailoverRequest, HubLink, LinkList,
+    LinkReceipt, SCHEMA, SwitchoverRequest,
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
@@ -39,7 +39,8 @@ pub(super) fn routes() -> Vec<Route> {
 )]
 async fn list(State(app): State<App>) -> Result<JsonBody<LinkList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(LinkList { schema: SCHEMA, links: Box::pin(app.backup()?.list_links()).await? }))
+    let (links, warnings) = (app.backup()?.list_links().await?, app.backup()?.fence_warnings().await?);
+    Ok(JsonBody(LinkList { schema: SCHEMA, links, warnings }))
 }
 
 /// Returns a task hub's link, with the standby's lag.
@@ -87,12 +88,7 @@ async fn remove(
     Params(query): Params<DeleteLinkQuery>,
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    let service = app.backup()?;
-    if query.force {
-        Box::pin(service.force_delete_link(&hub, app.caller()?.name())).await?;
-    } else {
-        Box::pin(service.delete_link(&hub, app.caller()?.name())).await?;
-    }
+    app.backup()?.delete_link(&hub, &query, app.caller()?.name()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -122,15 +118,16 @@ async fn switch_over(
 #[route(
     get, path = "/api/v1/hubs/{hub}/link/failover",
     tag = "links", operation_id = "planFailover",
-    params(("hub" = String, Path)),
+    params(("hub" = String, Path), FailoverQuery),
     responses((status = 200, body = FailoverPlan))
 )]
 async fn plan_failover(
     State(app): State<App>,
     HubPath(hub): HubPath,
+    Params(query): Params<FailoverQuery>,
 ) -> Result<JsonBody<FailoverPlan>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    Ok(JsonBody(Box::pin(app.backup()?.plan_failover(&hub)).await?))
+    Ok(JsonBody(Box::pin(app.backup()?.plan_failover(&hub, query.without_store)).await?))
 }
 
 /// Takes a task hub over without its owner.

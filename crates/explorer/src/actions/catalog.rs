@@ -292,7 +292,8 @@ pub(super) const ACTIONS: &[Action] = &[
         ],
         call: |_, form| {
             let (plan, attest_owner_down) = (form.get("plan").to_owned(), !form.get("yes").is_empty());
-            Ok(api::fail_over(form.get("id"), &api::FailoverRequest { plan, attest_owner_down }).into())
+            let request = api::FailoverRequest { plan, attest_owner_down, without_store: false };
+            Ok(api::fail_over(form.get("id"), &request).into())
         },
         result: "links",
         done: "Failover started",

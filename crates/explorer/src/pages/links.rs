@@ -16,11 +16,14 @@ const LOST_SHOWN: usize = 500;
 pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     let body = match ctx.api.call(api::list_links()).await {
         Err(problem) => view::problem(&problem),
-        Ok(list) if list.links.is_empty() => view::empty(
+        Ok(list) if list.links.is_empty() && list.warnings.is_empty() => view::empty(
             "No linked task hubs",
             "A link keeps a warm standby of a task hub in another cluster. Create it in the standby cluster.",
         ),
-        Ok(list) => html! { @for link in &list.links { (view::card(&link.hub, &summary(ctx, link))) } },
+        Ok(list) => html! {
+            @for it in &list.warnings { (view::warning(Tone::Warning, it)) }
+            @for link in &list.links { (view::card(&link.hub, &summary(ctx, link))) }
+        },
     };
     Page { buttons: actions::button(ctx, "link create", ""), ..Page::live("Links", body) }
 }
@@ -107,7 +110,8 @@ fn loss(receipt: &LinkReceipt) -> Markup {
 }
 
 pub(crate) async fn failover(ctx: &Context<'_>) -> Result<Page> {
-    let plan = ctx.api.call(api::plan_failover(ctx.params.required("id")?)).await?;
+    let plan =
+        ctx.api.call(api::plan_failover(ctx.params.required("id")?, &api::FailoverQuery::default())).await?;
     let seen = plan.owner_seen_at.as_deref().map_or_else(view::unknown, |at| relative(at, ctx.now));
     let next = ctx.url("action", &[("verb", "link failover"), ("id", &plan.hub), ("plan", &plan.plan)]);
     let body = html! {

@@ -190,6 +190,9 @@ async fn remove(
     let layout = app.api.layout_with(VotersOf::All).await?;
     let found = find_node(&layout, &node)?;
     nodes::check_removal_safe(&layout, found, force).map_err(AdminError::from)?;
+    if !force {
+        app.backup()?.check_standby_copies(found.id).await?;
+    }
     if nodes::check_removal_safe(&layout, found, false).is_err() {
         app.note(AdminOp::ForceRemoveNode, &found.name, format!("node {}", found.id)).await?;
     }

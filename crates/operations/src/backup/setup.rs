@@ -59,6 +59,7 @@ impl ObjectStores {
                     self.probe(url).await?;
                 }
             }
+            Box::pin(self.check_link_move(&command.hub, url, parent.is_some())).await?;
             Ok(PreparedBackup {
                 command: SetBackup { url: url.to_owned(), ..command },
                 is_new: parent.is_some(),
@@ -146,6 +147,7 @@ pub fn set_backup<'a>(
             stores.activate_backup(&prepared).await;
         }
         outcome?;
+        Box::pin(stores.await_link_move(&hub, &prepared.command.url)).await?;
         if !hub.is_empty()
             && let Err(why) = stores.publish_hub(&hub).await
         {

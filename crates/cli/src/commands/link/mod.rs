@@ -1,5 +1,6 @@
 //! `outlast link`: a warm standby of a task hub in another cluster.
 
+mod delete;
 mod status;
 mod takeover;
 
@@ -9,13 +10,12 @@ use api::{HubLink, LinkState};
 use clap::Subcommand;
 use runtime::observe::codes;
 
-use super::backup::progress::{POLL_EVERY, follow_job, transferred};
+use super::backup::progress::{follow_job, transferred};
 use super::backup::replay::Selection;
-use super::consent::Consent;
 use crate::args::Global;
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
-use crate::output::{self, Document, cell};
+use crate::output::{Document, cell};
 
 /// These requests wait for the backup store.
 const STORE_WAIT: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ const STALLED_MAX: Duration = Duration::from_secs(30);
 /// The verbs of `outlast link`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Link {
-    /// Make this cluster the standby of a task hub in another cluster
+    /// Make this cluster the standby of a task hub in another cluster, or follow it to a new location
     Create {
         /// Task hub name
         #[arg(value_name = "HUB")]
@@ -70,19 +70,7 @@ pub(crate) enum Link {
         selection: Selection,
     },
     /// End a link. The owner keeps the task hub, and the standby discards its copy
-    Delete {
-        /// Task hub name
-        #[arg(value_name = "HUB")]
-        name: String,
-        /// Leave the link even if the store is unreachable, attesting that the standby has not taken over
-        #[arg(long)]
-        force: bool,
-        /// Show the link without changing anything
-        #[arg(long)]
-        dry_run: bool,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    Delete(delete::Delete),
 }
 
 impl Link {
@@ -112,22 +100,7 @@ impl Link {
                 let window = api::ReplayRequest { failover: Some(number), ..api::ReplayRequest::default() };
                 Box::pin(selection.replay(&name, window, global)).await
             }
-            Self::Delete { name, force, dry_run, consent } => {
-                let link = client.send(api::show_link(&name)).await?;
-                if dry_run {
-                    super::hint_dry_run(true, global);
-                    return status::print_link(&link, global);
-                }
-                consent
-                    .check(&format!("end the link of task hub {name:?} and discard the standby's copy"))?;
-                client.send(api::delete_link(&name, &api::DeleteLinkQuery { force })).await?;
-                if force && matches!(link.state, LinkState::SwitchingOver | LinkState::FailingOver) {
-                    global.hint(&format!(
-                        "if the hub stays frozen, delete the link in both clusters, then run on the owner: outlast hub thaw {name}"
-                    ));
-                }
-                until_removed(&client, &name, global).await
-            }
+            Self::Delete(delete) => Box::pin(delete.run(&client, global)).await,
         }
     }
 }
@@ -163,18 +136,4 @@ async fn until_ready(client: &Client, hub: &str, global: &Global) -> Result<Docu
         (is_catching_up && progressed.elapsed() < STALLED_MAX).then(|| activity(link))
     };
     follow_job(client, || api::show_link(hub), waiting, global).await
-}
-
-async fn until_removed(client: &Client, hub: &str, global: &Global) -> Result<Exit, Failed> {
-    let started = Instant::now();
-    while !client.send(api::show_link(hub)).await.is_err_and(|failed| failed.is(&codes::LINK_NOT_FOUND)) {
-        if started.elapsed() > STALLED_MAX {
-            global.hint(&format!("this cluster is still cleaning up: outlast link status {hub}"));
-            break;
-        }
-        tokio::time::sleep(POLL_EVERY).await;
-    }
-    global.hint(&format!("the link of task hub {hub:?} has ended"));
-    output::print_done(&serde_json::json!({"schema": api::SCHEMA, "hub": hub, "deleted": true}), global)?;
-    Ok(Exit::Done)
 }

@@ -61,6 +61,7 @@ pub(super) async fn run(client: &Client, hub: Option<String>, global: &Global) -
     let list = client.send(api::list_links()).await?;
     output::show_list(&list, "links", &list.links, LINK, global)?;
     list.links.iter().for_each(|link| hint_problems(link, global));
+    hint_fences(&list.warnings, global);
     Ok(Exit::Done)
 }
 
@@ -79,6 +80,12 @@ fn hint_problems(link: &HubLink, global: &Global) {
     }
 }
 
+fn hint_fences(warnings: &[api::Warning], global: &Global) {
+    for api::Warning { code, detail, .. } in warnings {
+        global.hint(&format!("warning: {code}: {}", cell::plain(detail)));
+    }
+}
+
 pub(super) fn print_link(link: &Document<HubLink>, global: &Global) -> Result<Exit, Failed> {
     output::show(link, LINK, global)?;
     if is_table(global) && !link.receipts.is_empty() {
@@ -86,6 +93,7 @@ pub(super) fn print_link(link: &Document<HubLink>, global: &Global) -> Result<Ex
         output::show_list(link, "receipts", &link.receipts, RECEIPT, global)?;
     }
     hint_problems(link, global);
+    hint_fences(&link.warnings, global);
     Ok(Exit::Done)
 }
 

@@ -41,6 +41,9 @@ pub(crate) struct Failover {
     /// Task hub name
     #[arg(value_name = "HUB")]
     name: String,
+    /// Take over with this cluster's own copy, because the backup store is lost too. The owner must stay down
+    #[arg(long)]
+    without_store: bool,
     /// Proceed only if the plan still has this hash, which --dry-run prints
     #[arg(long, value_name = "HASH")]
     plan: Option<String>,
@@ -81,8 +84,8 @@ impl Switchover {
 
 impl Failover {
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let name = &self.name;
-        let plan = client.send(api::plan_failover(name)).await?;
+        let (name, without_store) = (&self.name, self.without_store);
+        let plan = client.send(api::plan_failover(name, &api::FailoverQuery { without_store })).await?;
         if is_table(global) {
             output::print(&text(&plan))?;
         } else if !self.dry_run {
@@ -96,10 +99,19 @@ impl Failover {
         let attest_owner_down = plan.lease_wait_ms.is_none();
         let attestation = if attest_owner_down { "attest that the owner is down, and " } else { "" };
         self.consent.check(&format!("{attestation}fail task hub {name:?} over to this cluster"))?;
-        let request =
-            api::FailoverRequest { plan: self.plan.unwrap_or_else(|| plan.plan.clone()), attest_owner_down };
+        let request = api::FailoverRequest {
+            plan: self.plan.unwrap_or_else(|| plan.plan.clone()),
+            attest_owner_down,
+            without_store,
+        };
         let started = client.send(api::fail_over(name, &request)).await?;
-        finish(client, &started, global).await
+        let exit = finish(client, &started, global).await?;
+        if without_store {
+            global.hint(&format!(
+                "the hub has no backup until the store returns or you run: outlast backup enable {name} --to URL"
+            ));
+        }
+        Ok(exit)
     }
 }
 
@@ -126,10 +138,13 @@ async fn finish(client: &Client, started: &HubLink, global: &Global) -> Result<E
     let waiting = |link: &HubLink| {
         let is_moving =
             matches!(link.state, LinkState::SwitchingOver | LinkState::FailingOver | LinkState::Promoting);
-        (is_moving || link.record < started.record).then(|| activity(link))
+        (is_moving || (link.record < started.record && link.role == api::LinkRole::Standby))
+            .then(|| activity(link))
     };
     let link = follow_job(client, || api::show_link(hub), waiting, global).await?;
-    let before = started.receipts.last().map(|receipt| receipt.id);
+    // A takeover that had stalled already has its receipt.
+    let is_resumed = started.role == api::LinkRole::Owner;
+    let before = started.receipts.iter().nth_back(usize::from(is_resumed)).map(|receipt| receipt.id);
     if let Some(receipt) = link.receipts.iter().find(|receipt| Some(receipt.id) > before) {
         let shown = client.send(api::show_link_receipt(hub, receipt.id)).await;
         let shown =

@@ -8,14 +8,15 @@ use archive::history::{Histories, LINK_CLAIMANT};
 use archive::link::{
     Failure, Heartbeat, Host, HubState, Loss, Member, Record, StandbyCut, Transfer, frozen_by,
 };
-use archive::objects::Claim;
-use engine::catalog::backup::{LinkStep, Origin, Promotion};
+use archive::objects::{Claim, Descriptor};
+use engine::catalog::backup::{CutPoint, LinkRow, LinkStep, Origin, Promotion};
 use engine::catalog::{CreateHub, HubView, NodeState};
 use engine::partition::feed::Lifecycle;
-use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation};
+use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation, forked_archive};
 use engine::time::Timestamp;
 use node::catalog::layout::VotersOf;
 use node::{Hub, HubError};
+use partition::maintenance::MaintenanceStatus;
 use partition::messages::Unavailable;
 use procedures::OperationError;
 use runtime::observe::codes;
@@ -26,6 +27,17 @@ use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
 
 const VOTERS_WAIT: Duration = Duration::from_secs(3);
+/// A partition without a leader must not delay the abort of a switchover.
+const FORK_CHECK_WAIT: Duration = Duration::from_secs(2);
+
+/// Copies of a data directory share their name in the records, so one that has forked must write none.
+fn refuse_fork(partitions: &[MaintenanceStatus]) -> Result<(), OperationError> {
+    if partitions.iter().flat_map(|it| &it.state.freezes).any(|it| forked_archive(it).is_some()) {
+        let why = "another copy of this cluster has written to the hub's archive";
+        return Err(OperationError::Coded(&codes::BACKUP_FORKED, why.to_owned()));
+    }
+    Ok(())
+}
 
 pub(super) struct NodeHost<'a> {
     pub(super) service: &'a BackupService,
@@ -42,14 +54,60 @@ impl NodeHost<'_> {
         Ok((view, hub))
     }
 
+    pub(super) async fn check_not_forked(&self) -> Result<(), OperationError> {
+        let Some(hub) = self.link.view.as_ref().and_then(|it| self.service.node.open_hub_of(it.id)) else {
+            return Ok(());
+        };
+        let partitions = tokio::time::timeout(FORK_CHECK_WAIT, hub.maintenance_of_all()).await;
+        refuse_fork(&partitions.ok().and_then(Result::ok).unwrap_or_default())
+    }
+
     async fn step(&self, step: LinkStep) -> Result<(), Failure> {
         Ok(self.service.step_link(&self.link.row, step).await?)
     }
 
     /// The owner's definition of the hub, adapted to this cluster.
-    async fn fit(&self, hub: CreateHub) -> Result<CreateHub, OperationError> {
+    pub(super) async fn fit(&self, hub: CreateHub) -> Result<CreateHub, OperationError> {
         let layout = Box::pin(self.service.node.layout()).await?;
         Ok(Box::pin(self.service.fit(hub, &layout)).await?.0)
+    }
+
+    /// Starts the new lineage in the tables on the row's nodes. Returns those that have finished.
+    pub(super) async fn promote_tables(
+        &self,
+        row: &LinkRow,
+        record: &Record,
+        transfer: &Transfer,
+    ) -> Result<Vec<u64>, OperationError> {
+        let reports = self.service.call_stagers(row, record, Task::Promote(transfer.cut.clone())).await;
+        let founders: Vec<u64> = reports.iter().filter(|(_, it)| it.is_done).map(|(node, _)| *node).collect();
+        let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
+        error.filter(|_| founders.is_empty()).map_or(Ok(founders), Err)
+    }
+
+    /// Creates the hub from the founders' tables.
+    pub(super) async fn create_hub(
+        &self,
+        Descriptor { archive, hub, keep_days, .. }: Descriptor,
+        transfer: &Transfer,
+        cut: Vec<CutPoint>,
+        founders: Vec<u64>,
+    ) -> Result<(), OperationError> {
+        let (Link { row, record, .. }, adopted) = (self.link, transfer.cut.adopted.clone());
+        let (lineage, attested) = (adopted.lineage, row.offline.is_some());
+        let origin = Origin { lineage, url: row.url.clone(), archive, cut, attested, ..Origin::default() };
+        let hub = self.fit(hub).await?;
+        let promotion = Promotion { hub, origin, adopted, founders, keep_days, lease_ms: record.lease_ms };
+        self.service.step_link(row, LinkStep::Promote(Box::new(promotion))).await?;
+        let kind = if transfer.is_failover() { "failover" } else { "switchover" };
+        self.service.node.metrics().links.count_transfer(&row.hub, kind);
+        tracing::info!(
+            hub = row.hub,
+            kind,
+            by = transfer.by,
+            "this cluster has taken over a linked task hub"
+        );
+        Ok(())
     }
 
     /// Whether every partition has `replicas_min` voters, or as many as the usable nodes allow.
@@ -105,6 +163,7 @@ impl Host for NodeHost<'_> {
         let ((view, hub), at) = (self.hub().await?, self.now());
         let (partitions, archive) =
             (hub.maintenance_of_all().await.map_err(OperationError::from)?, view.backup.archive.clone());
+        refuse_fork(&partitions)?;
         let is_current =
             partitions.iter().all(|it| it.state.is_archiving() && it.state.config.archive == archive);
         let has_snapshots =
@@ -200,7 +259,7 @@ impl Host for NodeHost<'_> {
     }
 
     async fn found(&self, record: &Record, transfer: &Transfer) -> Result<(), Failure> {
-        let (service, row, adopted) = (self.service, &self.link.row, transfer.cut.adopted.clone());
+        let (service, row) = (self.service, &self.link.row);
         let (archive, descriptor) = service.stores.bucket(&row.url)?.open(&transfer.archive).await?;
         // A restore competes for the same claim, unless it has taken over a later archive. `activate` writes the record.
         let claim = Claim { by: LINK_CLAIMANT.to_owned(), at: self.now().into() };
@@ -210,33 +269,24 @@ impl Host for NodeHost<'_> {
         {
             return Err(OperationError::Superseded(row.hub.clone()).into());
         }
-        let reports = service.call_stagers(row, record, Task::Promote(transfer.cut.clone())).await;
-        let founders: Vec<u64> = reports.iter().filter(|(_, it)| it.is_done).map(|(node, _)| *node).collect();
+        let founders = self.promote_tables(row, record, transfer).await?;
         if founders.is_empty() {
-            let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
-            return error.map_or(Ok(()), |error| Err(error.into()));
+            return Ok(());
         }
         let cut = loss::cut_points(&archive, transfer).await?;
-        let (lineage, keep_days) = (adopted.lineage, descriptor.keep_days);
-        let origin = Origin { lineage, url: row.url.clone(), archive: archive.id, cut, ..Origin::default() };
-        let hub = self.fit(descriptor.hub).await?;
-        let promotion = Promotion { hub, origin, adopted, founders, keep_days, lease_ms: record.lease_ms };
-        self.step(LinkStep::Promote(Box::new(promotion))).await?;
-        let kind = if transfer.is_failover() { "failover" } else { "switchover" };
-        service.node.metrics().links.count_transfer(&row.hub, kind);
-        tracing::info!(
-            hub = row.hub,
-            kind,
-            by = transfer.by,
-            "this cluster has taken over a linked task hub"
-        );
-        Ok(())
+        Ok(self.create_hub(descriptor, transfer, cut, founders).await?)
     }
 
     async fn activate(&self) -> Result<bool, Failure> {
         let (view, hub) = self.hub().await?;
         // Before the first write, so that the hub never runs without its backup.
-        Box::pin(self.service.stores.publish_hub(&view.name)).await?;
+        if self.link.row.offline.is_some() {
+            hub.maintain_all(&Operation::Configure(view.backup.clone()))
+                .await
+                .map_err(OperationError::from)?;
+        } else {
+            Box::pin(self.service.stores.publish_hub(&view.name)).await?;
+        }
         if !self.is_replicated(&view, &hub).await.map_err(OperationError::from)? {
             return Ok(false);
         }

@@ -121,6 +121,16 @@ impl BackupService {
         self.stores.staging(&pinned, work).await
     }
 
+    /// The store with a failover's lost requests, if the link has left it.
+    pub(in crate::backup) async fn failover_location(
+        &self,
+        hub: &str,
+        id: u64,
+    ) -> Result<Option<String>, OperationError> {
+        let transfers = self.link(hub).await?.record.transfers;
+        Ok(transfers.into_iter().find(|it| it.id == id && !it.url.is_empty()).map(|it| it.url))
+    }
+
     /// The archive and the cut after which a failover's lost requests lie.
     pub(in crate::backup) async fn failover_cut(
         &self,
@@ -130,7 +140,8 @@ impl BackupService {
         let link = self.link(hub).await?;
         let transfer = link.record.transfers.iter().find(|it| it.id == id && it.is_failover());
         let transfer = transfer.ok_or_else(|| refused(format!("task hub {hub:?} has no failover {id}")))?;
-        let (archive, _) = self.stores.bucket(&link.row.url)?.open(&transfer.archive).await?;
+        let (archive, _) =
+            self.stores.bucket(transfer.location(&link.row.url))?.open(&transfer.archive).await?;
         let cut = cut_points(&archive, transfer).await?;
         Ok((archive, cut))
     }

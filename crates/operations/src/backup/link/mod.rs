@@ -5,13 +5,17 @@
 
 mod cleanup;
 mod discovery;
+mod fences;
 mod gatekeeper;
 mod host;
 mod loss;
 mod monitor;
+mod offline;
 mod operations;
 mod pruning;
 mod queues;
+mod relocation;
+mod removal;
 mod report;
 mod runner;
 mod stager;
@@ -19,7 +23,7 @@ mod stager;
 use std::sync::{Arc, OnceLock};
 
 use archive::link::{LinkStore, Member, Record};
-use engine::catalog::backup::{ChangeLink, LinkRow, LinkStep, ObservedRecord};
+use engine::catalog::backup::{ChangeLink, LinkRow, LinkStep, ObservedRecord, PendingFence};
 use engine::catalog::{Command, HubView};
 use node::for_each_open_hub;
 use node::leases::steps::BY;
@@ -52,11 +56,17 @@ struct Link {
     cluster: String,
     /// `None` on a standby.
     view: Option<HubView>,
+    fences: Vec<PendingFence>,
 }
 
 impl Link {
     fn is_owner(&self) -> bool {
         self.record.owner.cluster == self.cluster
+    }
+
+    /// The other cluster.
+    fn peer(&self) -> &Member {
+        if self.is_owner() { &self.record.standby } else { &self.record.owner }
     }
 
     /// Whether this cluster still has a hub that is no longer the current one.
@@ -67,6 +77,22 @@ impl Link {
 
 fn refused(why: String) -> OperationError {
     OperationError::Coded(&codes::LINK_REFUSED, why)
+}
+
+/// Adds the next step to a failure of the store.
+fn with_remedy(error: OperationError, remedy: &str) -> OperationError {
+    if !matches!(error, OperationError::Archive(_)) {
+        return error;
+    }
+    // The store's own advice is for a hub without a link.
+    let cause = error.to_string();
+    let cause = cause.split(". If the store is lost").next().unwrap_or_default();
+    OperationError::Coded(error.code(), format!("{cause}. {remedy}"))
+}
+
+fn decode_record(bytes: &[u8]) -> Result<Record, OperationError> {
+    Record::decode(bytes)
+        .map_err(|why| refused(format!("the catalog's copy of the ownership record is unreadable: {why}")))
 }
 
 fn observed(record: &Record) -> ObservedRecord {
@@ -98,11 +124,10 @@ impl BackupService {
             let why = format!("task hub {hub:?} has no link in this cluster");
             return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
         };
-        let record = Record::decode(row.observed.record.clone()).map_err(|why| {
-            refused(format!("the catalog's copy of the ownership record is unreadable: {why}"))
-        })?;
+        let record = decode_record(&row.observed.record)?;
         let view = self.node.catalog().hubs().await?.into_iter().find(|view| view.name == hub);
-        Ok(Link { row, record, cluster: backups.cluster, view })
+        let fences = backups.fences.into_iter().filter(|it| it.hub == hub).collect();
+        Ok(Link { row, record, cluster: backups.cluster, view, fences })
     }
 
     fn link_store(&self, row: &LinkRow) -> Result<LinkStore, OperationError> {

@@ -149,7 +149,8 @@ fn events(record: &Record, status: &HubLink) -> Vec<(Lifecycle, u64, String)> {
                 transfer.id,
                 format!("{moved}; writes after {since} may be lost"),
             ));
-            let lost = transfer.lost.map(|lost| format!("failover {} lost {lost} requests", transfer.id));
+            let lost =
+                transfer.reported().map(|lost| format!("failover {} lost {lost} requests", transfer.id));
             events.extend(lost.map(|cause| (Lifecycle::LinkLossReported, transfer.id, cause)));
         } else {
             events.push((Lifecycle::LinkSwitchoverCompleted, transfer.id, moved));

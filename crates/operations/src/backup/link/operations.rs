@@ -1,16 +1,15 @@
-//! What operators do with a link. Each operation writes one record, and the controllers do the rest.
+//! Creates a link, and starts switchovers and failovers. Each operation writes one record, and the controllers do the rest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{FailoverPlan, FailoverRequest, HubLink, LinkState, SCHEMA, SwitchoverRequest};
-use archive::history::{Histories, History};
-use archive::link::{LinkStore, Member, Record, Request, StandbyCut, State, frozen_by};
+use archive::history::{Cause, Histories, History};
+use archive::link::{LinkStore, Member, Record, Request, StandbyCut, State};
 use archive::objects::Descriptor;
 use archive::{Bucket, Error, Timeline, show_time};
 use engine::catalog::backup::{ChangeLink, JoinLink, LinkConfig, LinkStep};
 use engine::catalog::{AdminOp, Command, is_hub_name};
-use engine::partition::maintenance::Operation;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::HubError;
@@ -19,7 +18,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
-use super::{Link, observed, refused, report};
+use super::{Link, observed, refused, report, with_remedy};
 use crate::admin::check_lock;
 use crate::backup::report::millis;
 use crate::backup::{BackupService, Location, require_cluster_version};
@@ -27,9 +26,9 @@ use crate::backup::{BackupService, Location, require_cluster_version};
 const TIMEOUT_SECONDS: u32 = 30;
 const TIMEOUT_SECONDS_MAX: u32 = 3_600;
 /// An owner with a more recent heartbeat is probably running.
-const ALIVE_WITHIN: Duration = Duration::from_secs(10);
-/// How long a forced deletion tries to reach the store.
-const FORCE_WAIT: Duration = Duration::from_secs(5);
+pub(super) const ALIVE_WITHIN: Duration = Duration::from_secs(10);
+/// A store that takes longer to return the newest record counts as unreachable.
+const RECORD_WAIT: Duration = Duration::from_secs(15);
 
 /// The current archive of the hub with this name in another cluster.
 async fn find_source(
@@ -56,16 +55,54 @@ async fn find_source(
     live.pop().ok_or_else(|| unreadable.into_values().next().unwrap_or(Error::NoRestorePoint(none)).into())
 }
 
-/// Whether a restore has taken over the hub of this record.
-async fn is_restored_elsewhere(bucket: &Bucket, hub: &str, record: &Record) -> Result<bool, Error> {
+async fn history_of(bucket: &Bucket, hub: &str, record: &Record) -> Result<History, Error> {
     let (histories, archive) = (Histories::load(bucket, hub).await?, &record.archive);
-    let history =
-        histories.of_archive(archive).ok_or_else(|| Error::Missing(format!("archives/{archive}")))?;
-    Ok(history.is_taken_over_since(archive))
+    histories.of_archive(archive).cloned().ok_or_else(|| Error::Missing(format!("archives/{archive}")))
+}
+
+/// Fails if the hub's history names an owner that a failover would not stop.
+async fn check_history(bucket: &Bucket, hub: &str, record: &Record) -> Result<(), OperationError> {
+    let history = history_of(bucket, hub, record).await?;
+    if history.is_taken_over_since(&record.archive) {
+        return Err(OperationError::Superseded(hub.to_owned()));
+    }
+    if history.head().cause() == Cause::Detached && history.head().cluster == record.owner.cluster {
+        return Err(refused(format!(
+            "the owner has left the link and this store, so a failover would not stop it; follow it with \
+             `outlast link create {hub} --from URL`, or restore the hub from its newest backup"
+        )));
+    }
+    Ok(())
+}
+
+/// The plan for a cut, without the warnings of its kind of failover. `source` enters its hash.
+pub(super) fn plan_of(link: &Link, source: &str, cut: &StandbyCut, seen: Option<Timestamp>) -> FailoverPlan {
+    let (hub, record) = (&link.row.hub, &link.record);
+    let identity = format!("{hub} {} {} {source}", record.owner.cluster, record.lineage);
+    FailoverPlan {
+        schema: SCHEMA,
+        hub: hub.clone(),
+        plan: format!("{:.16}", blake3::hash(identity.as_bytes()).to_hex().as_str()),
+        owner_address: link.peer().address.clone(),
+        owner_seen_at: seen.map(show_time),
+        complete_through: show_time(cut.complete_through()),
+        lease_wait_ms: None,
+        partitions: report::partitions(cut),
+        warnings: vec!["Activities whose results are lost run again, and overdue timers fire.".to_owned()],
+    }
 }
 
 fn check_standby(link: &Link) -> Result<(), OperationError> {
     let (hub, record) = (&link.row.hub, &link.record);
+    if let Some(moved) = &record.moved {
+        return Err(refused(format!(
+            "the link is still moving to {}; if the owner is gone, run `outlast link failover {hub} --without-store`",
+            moved.url
+        )));
+    }
+    if link.row.offline.is_some() && link.view.is_none() {
+        return Err(refused(format!("a failover is in progress; see `outlast link status {hub}`")));
+    }
     if record.state() == State::Ended {
         return Err(refused(format!("the link of task hub {hub:?} was deleted")));
     }
@@ -80,14 +117,6 @@ fn check_standby(link: &Link) -> Result<(), OperationError> {
         return Err(OperationError::Coded(&codes::LINK_NOT_READY, why));
     }
     Ok(())
-}
-
-/// Whether `record` proves that the takeover behind this freeze can no longer complete.
-///
-/// Otherwise the standby may finish it once the store is back, without the writes that a thaw would admit.
-fn is_released(reason: &str, record: &Record) -> bool {
-    matches!(record.state(), State::Active | State::Ended)
-        && frozen_by(reason).is_some_and(|request| request < record.number)
 }
 
 impl BackupService {
@@ -106,12 +135,9 @@ impl BackupService {
             }
             let (url, backups) =
                 (from.parse::<Location>()?.url().to_owned(), self.node.catalog().backups().await?);
-            match backups.links.iter().find(|row| row.hub == hub) {
-                Some(row) if row.url == url && row.reserved != 0 => return self.show_link(hub).await,
-                Some(row) => {
-                    return Err(refused(format!("task hub {hub:?} is already linked through {}", row.url)));
-                }
-                None => {}
+            if backups.links.iter().any(|row| row.hub == hub) {
+                Box::pin(self.rejoin(self.link(hub).await?, &url, archive, by)).await?;
+                return self.show_link(hub).await;
             }
             if self.node.catalog().hubs().await?.iter().any(|view| view.name == hub) {
                 return Err(refused(format!(
@@ -143,7 +169,7 @@ impl BackupService {
         })
     }
 
-    async fn joining_record(
+    pub(super) async fn joining_record(
         &self,
         (bucket, store): (&Bucket, &LinkStore),
         hub: &str,
@@ -156,8 +182,17 @@ impl BackupService {
             if live.standby.cluster == cluster || live.owner.cluster == cluster {
                 return Ok(live);
             }
+            if live.lacks_standby() && store.heartbeat(&live.standby.cluster).await?.is_none() {
+                let replaced = Record { standby: self.link_member(cluster), ..live.next(State::Active) };
+                return match store.append(&replaced).await? {
+                    true => Ok(replaced),
+                    false => Err(refused("the link changed meanwhile; repeat the command".to_owned())),
+                };
+            }
             let ended = live.next(State::Ended);
-            if !is_restored_elsewhere(bucket, hub, &live).await? || !store.append(&ended).await? {
+            if !history_of(bucket, hub, &live).await?.is_taken_over_since(&live.archive)
+                || !store.append(&ended).await?
+            {
                 return Err(refused(format!(
                     "task hub {hub:?} already has a standby ({}); run `outlast link delete {hub}` on its owner first",
                     live.standby.address
@@ -180,9 +215,15 @@ impl BackupService {
     }
 
     /// The link with the newest record in the store.
-    async fn current_link(&self, hub: &str) -> Result<Link, OperationError> {
+    pub(super) async fn current_link(&self, hub: &str) -> Result<Link, OperationError> {
         let link = self.link(hub).await?;
-        let record = self.link_store(&link.row)?.read_on(link.record.number).await?;
+        if link.row.offline.is_some() {
+            return Ok(link);
+        }
+        let store = self.link_store(&link.row)?;
+        let late = |_| Error::Unavailable(format!("no response within {RECORD_WAIT:?}"));
+        let record =
+            tokio::time::timeout(RECORD_WAIT, store.read_on(link.record.number)).await.map_err(late)??;
         if record != link.record {
             // The caller's next status request must not show an older record.
             drop(self.step_link(&link.row, LinkStep::Observe(observed(&record))).await);
@@ -190,7 +231,7 @@ impl BackupService {
         Ok(Link { record, ..link })
     }
 
-    async fn append_record(&self, link: &Link, record: &Record) -> Result<(), OperationError> {
+    pub(super) async fn append_record(&self, link: &Link, record: &Record) -> Result<(), OperationError> {
         let hub = &link.row.hub;
         let has_won = self.link_store(&link.row)?.append(record).await.map_err(|why| {
             let why =
@@ -257,28 +298,53 @@ impl BackupService {
     }
 
     /// What a failover would lose now. Changes nothing.
-    pub fn plan_failover<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<FailoverPlan, OperationError>> {
-        Box::pin(
-            async move { Box::pin(self.failover_plan(&Box::pin(self.link_for_failover(hub)).await?)).await },
-        )
+    pub fn plan_failover<'a>(
+        &'a self,
+        hub: &'a str,
+        without_store: bool,
+    ) -> BoxFuture<'a, Result<FailoverPlan, OperationError>> {
+        Box::pin(async move { Ok(Box::pin(self.link_and_plan(hub, without_store)).await?.1) })
+    }
+
+    async fn link_and_plan(
+        &self,
+        hub: &str,
+        without_store: bool,
+    ) -> Result<(Link, FailoverPlan), OperationError> {
+        if without_store {
+            let link = self.link(hub).await?;
+            let plan = Box::pin(self.offline_plan(&link)).await?;
+            return Ok((link, plan));
+        }
+        let remedy =
+            format!("If the store is lost with the owner, run `outlast link failover {hub} --without-store`");
+        let link = Box::pin(self.link_for_failover(hub)).await.map_err(|it| with_remedy(it, &remedy))?;
+        let plan = Box::pin(self.failover_plan(&link)).await.map_err(|it| with_remedy(it, &remedy))?;
+        Ok((link, plan))
     }
 
     /// The link with the owner's newest restorable archive, which the owner may not have lived to publish.
     async fn link_for_failover(&self, hub: &str) -> Result<Link, OperationError> {
         let mut link = self.current_link(hub).await?;
+        check_standby(&link)?;
         let (bucket, record) = (self.stores.bucket(&link.row.url)?, &mut link.record);
         if record.state() == State::FailingOver {
             return Ok(link);
         }
         // Without the key, the standby would take over with less than the store holds.
         self.stores.client(&link.row.url)?.current_key().await?;
-        for (id, (archive, it)) in Histories::load(&bucket, hub).await?.archives {
+        let histories = Histories::load(&bucket, hub).await?;
+        let later = histories.of_archive(&record.archive).map(|it| it.after(&record.archive));
+        for (archive, it) in
+            Vec::from_iter(later.into_iter().flatten().filter_map(|it| histories.archives.get(&it.archive)))
+        {
             let highest = it.lineage.max(it.recovered_lineage);
-            let is_newer =
-                id != record.archive && (highest > record.highest_lineage || record.founding().is_some());
-            if is_newer && record.is_owned_by(&it.cluster, it.lineage) {
-                match Timeline::load(&archive).await?.cut(None).await {
-                    Ok(_) => (record.archive, record.highest_lineage) = (id, highest),
+            if it.archive != record.archive
+                && highest >= record.highest_lineage
+                && record.is_owned_by(&it.cluster, it.lineage)
+            {
+                match Timeline::load(archive).await?.cut(None).await {
+                    Ok(_) => (record.archive, record.highest_lineage) = (it.archive.clone(), highest),
                     Err(why @ (Error::Unavailable(_) | Error::Denied(_) | Error::Key(_))) => {
                         return Err(why.into());
                     }
@@ -290,7 +356,6 @@ impl BackupService {
     }
 
     async fn failover_plan(&self, link: &Link) -> Result<FailoverPlan, OperationError> {
-        check_standby(link)?;
         let (Link { row, record, .. }, mut warnings) = (link, Vec::new());
         let (bucket, hub) = (self.stores.bucket(&row.url)?, &row.hub);
         if record.state() == State::Joining {
@@ -299,9 +364,7 @@ impl BackupService {
                  run `outlast link delete {hub}`, then restore the hub from its backup"
             )));
         }
-        if is_restored_elsewhere(&bucket, hub, record).await? {
-            return Err(OperationError::Superseded(hub.clone()));
-        }
+        check_history(&bucket, hub, record).await?;
         let reports = self.call_stagers(row, record, Task::Status(())).await;
         let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
         match error {
@@ -325,25 +388,16 @@ impl BackupService {
                 "The owner was running seconds ago. `outlast link switchover {hub}` loses nothing."
             ));
         }
-        if record.lease_wait().is_none() {
-            warnings.push(
-                "An owner that runs and cannot reach the store keeps serving. Make sure it is down."
-                    .to_owned(),
-            );
-        }
-        warnings.push("Activities whose results are lost run again, and overdue timers fire.".to_owned());
-        let identity = format!("{hub} {} {} {}", record.owner.cluster, record.lineage, record.archive);
-        Ok(FailoverPlan {
-            schema: SCHEMA,
-            hub: hub.clone(),
-            plan: format!("{:.16}", blake3::hash(identity.as_bytes()).to_hex().as_str()),
-            owner_address: record.owner.address.clone(),
-            owner_seen_at: seen.map(show_time),
-            complete_through: show_time(cut.complete_through()),
-            lease_wait_ms: record.lease_wait().map(millis),
-            partitions: report::partitions(&cut),
-            warnings,
-        })
+        warnings.push(match record.lease_wait() {
+            None => "An owner that runs and cannot reach the store keeps serving. Make sure it is down.".to_owned(),
+            Some(_) => format!(
+                "The lease does not stop an owner on which `outlast link delete {hub} --force` was run. The hub \
+                 would have two owners until that one reaches the store. Check with its operators."
+            ),
+        });
+        let mut plan = plan_of(link, &record.archive, &cut, seen);
+        warnings.append(&mut plan.warnings);
+        Ok(FailoverPlan { lease_wait_ms: record.lease_wait().map(millis), warnings, ..plan })
     }
 
     /// Fences the owner, after which this cluster takes over. A failover that is already in progress is returned.
@@ -354,23 +408,26 @@ impl BackupService {
         by: &'a str,
     ) -> BoxFuture<'a, Result<HubLink, OperationError>> {
         Box::pin(async move {
-            let link = Box::pin(self.link_for_failover(hub)).await?;
-            let plan = Box::pin(self.failover_plan(&link)).await?;
+            let (link, plan) = Box::pin(self.link_and_plan(hub, request.without_store)).await?;
             if plan.plan != request.plan {
                 return Err(refused(format!(
-                    "the plan is out of date; review `outlast link failover {hub} --dry-run`"
+                    "the plan is out of date; review `outlast link failover {hub} --dry-run{}`",
+                    if request.without_store { " --without-store" } else { "" }
                 )));
             }
-            if link.record.state() == State::FailingOver {
+            if link.record.state() == State::FailingOver && !request.without_store {
                 return Ok(Box::pin(self.describe_link(&link)).await);
             }
             if plan.lease_wait_ms.is_none() && !request.attest_owner_down {
                 let why =
-                    "the link has no lease; make sure that the owner is down, then set attest_owner_down";
+                    "no lease stops the owner; make sure that the owner is down, then set attest_owner_down";
                 return Err(OperationError::Coded(&codes::CONFIRMATION_MISSING, why.to_owned()));
             }
-            let fence =
-                if plan.lease_wait_ms.is_some() { "waits for the lease" } else { "owner attested down" };
+            let fence = match plan.lease_wait_ms {
+                Some(_) => "waits for the lease",
+                None if request.without_store => "owner attested down; without the store",
+                None => "owner attested down",
+            };
             self.node
                 .catalog()
                 .record_audit_event(
@@ -378,91 +435,11 @@ impl BackupService {
                     audit_event(AdminOp::FailOverLink, hub, &format!("plan {}; {fence}", plan.plan)),
                 )
                 .await?;
+            if request.without_store {
+                return Box::pin(self.begin_offline_failover(link, by)).await;
+            }
             let request = Request { by: by.to_owned(), ..Request::default() };
             Box::pin(self.start_request(link, State::FailingOver, request)).await
         })
-    }
-
-    /// Ends a link for both clusters. That also cancels a switchover or failover that has not moved ownership yet.
-    pub fn delete_link<'a>(&'a self, hub: &'a str, by: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
-        Box::pin(async move {
-            let link = self.current_link(hub).await?;
-            if link.record.state() == State::Ended {
-                return Ok(());
-            }
-            self.node
-                .catalog()
-                .record_audit_event(by, audit_event(AdminOp::DeleteLink, hub, &link.row.url))
-                .await?;
-            self.append_record(&link, &link.record.next(State::Ended)).await
-        })
-    }
-
-    /// Leaves a link even without the store. A superseded owner is retired as it is. Any other serves again,
-    /// unless an undecided takeover has frozen it.
-    pub fn force_delete_link<'a>(
-        &'a self,
-        hub: &'a str,
-        by: &'a str,
-    ) -> BoxFuture<'a, Result<(), OperationError>> {
-        Box::pin(async move {
-            let known = self.link(hub).await?;
-
-            self.node
-                .catalog()
-                .record_audit_event(by, audit_event(AdminOp::ForceDeleteLink, hub, &known.row.url))
-                .await?;
-            let link = match tokio::time::timeout(FORCE_WAIT, Box::pin(self.current_link(hub))).await {
-                Ok(Ok(link)) if !link.is_superseded() && link.record.state() != State::Ended => {
-                    return self.append_record(&link, &link.record.next(State::Ended)).await;
-                }
-                Ok(Ok(link)) => link,
-                Ok(Err(_)) | Err(_) => known,
-            };
-            match &link.view {
-                Some(view) if link.is_superseded() => {
-                    self.step_link(&link.row, LinkStep::Retire(view.id.0)).await?
-                }
-                Some(_) => {
-                    let (_, open) = Box::pin(self.node.current_hub(hub)).await?;
-                    let statuses = open.maintenance_of_all().await?;
-                    let reasons: BTreeSet<_> = statuses
-                        .into_iter()
-                        .flat_map(|it| it.state.freezes)
-                        .filter(|it| is_released(it, &link.record))
-                        .collect();
-                    for reason in reasons {
-                        open.maintain_all(&Operation::Thaw(reason)).await?;
-                    }
-                }
-                None => {}
-            }
-            self.step_link(&self.link(hub).await?.row, LinkStep::Leave(())).await?;
-            // Opens this node's gate before the caller's next request.
-            drop(Box::pin(self.node.current_hub(hub)).await);
-            Ok(())
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use archive::link::freeze_reason;
-
-    use super::*;
-
-    #[test]
-    fn a_forced_deletion_keeps_the_freeze_of_an_undecided_takeover() {
-        for (number, state, expected) in [
-            (4, State::Active, false),
-            (5, State::Requested, false),
-            (6, State::Frozen, false),
-            (7, State::FailingOver, false),
-            (7, State::Active, true),
-            (7, State::Ended, true),
-        ] {
-            let record = Record { number, state: state.into(), ..Record::default() };
-            assert_eq!(is_released(&freeze_reason(5), &record), expected, "{number} {state:?}");
-        }
     }
 }

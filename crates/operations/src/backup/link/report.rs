@@ -12,7 +12,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Report, Task, best_copy, best_cut};
-use super::{Link, loss};
+use super::{Link, fences, loss};
 use crate::backup::BackupService;
 use crate::backup::report::{millis, progress, recorded, warning};
 
@@ -47,7 +47,7 @@ fn summary(hub: &str, transfer: &Transfer) -> LinkReceipt {
         pause_ms: pause.map(|(resumed, frozen)| millis(Timestamp::from(resumed).since(frozen.into()))),
         complete_through: transfer.is_failover().then(|| show_time(transfer.cut.complete_through())),
         complete: transfer.lost.is_some() && transfer.note.is_empty(),
-        lost: transfer.lost,
+        lost: transfer.reported(),
         note: Some(transfer.note.clone()).filter(|note| !note.is_empty()),
         partitions: Vec::new(),
         lost_requests: Vec::new(),
@@ -61,6 +61,7 @@ fn state(link: &Link, is_current: bool) -> LinkState {
         State::Joining => LinkState::Joining,
         State::Requested | State::Frozen => LinkState::SwitchingOver,
         State::FailingOver => LinkState::FailingOver,
+        State::Ended if link.record.moved.is_some() => LinkState::Syncing,
         State::Ended => LinkState::Deleting,
         State::Active if is_promoting => LinkState::Promoting,
         State::Active if is_current => LinkState::Ready,
@@ -150,7 +151,9 @@ impl BackupService {
         let behind = owner.map(|owner| {
             owner.indexes.iter().zip(&indexes).map(|(has, held)| has.saturating_sub(*held)).sum::<u64>()
         });
-        let last_contact = peer_seen.max(record.transfers.last().map(|transfer| transfer.at.into()));
+        let last_contact = peer_seen
+            .max(record.transfers.last().map(|transfer| transfer.at.into()))
+            .max(record.moved_at.map(Into::into));
         let silent = last_contact.filter(|at| now.since(*at) > limit.max(OVERDUE));
         let silent =
             silent.map(|at| format!("the other cluster has sent no heartbeat since {}", show_time(at)));
@@ -172,6 +175,7 @@ impl BackupService {
             peer_seen_at: peer_seen.map(show_time),
             progress: download.map(|transferred| progress(transferred, Duration::ZERO)),
             problem: problem.or(silent.or(late).map(|cause| warning(&codes::LINK_DEGRADED, cause))),
+            warnings: link.fences.iter().map(fences::describe).collect(),
             aborted: Some(record.request.aborted.clone()).filter(|why| !why.is_empty()),
             receipts: record.transfers.iter().map(|transfer| summary(&row.hub, transfer)).collect(),
         }
@@ -190,22 +194,32 @@ impl BackupService {
                 return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
             };
             let mut receipt = LinkReceipt { partitions: partitions(&transfer.cut), ..summary(hub, transfer) };
-            let requests = match transfer.lost {
+            let url = transfer.location(&link.row.url);
+            let requests = match transfer.reported() {
                 Some(0) => Vec::new(),
                 Some(_) => {
-                    let loss = self.link_store(&link.row)?.loss(id).await?;
+                    let loss = self.stores.link_store_at(url, hub)?.loss(id).await?;
                     loss.ok_or_else(|| archive::Error::Missing(format!("links/{hub}/losses/{id:020}")))?
                         .requests
+                }
+                None if link.fences.iter().any(|it| it.url == url) => {
+                    receipt.note =
+                        Some("The loss is unknown until the old owner and its store return.".to_owned());
+                    Vec::new()
                 }
                 None => {
                     receipt.note =
                         Some("The old owner has not returned, so more requests may be lost.".to_owned());
-                    let (archive, _) = self.stores.bucket(&link.row.url)?.open(&transfer.archive).await?;
-                    let listed = tokio::time::timeout(
-                        RECEIPT_WAIT,
-                        Box::pin(loss::archived_beyond(&archive, transfer)),
-                    );
-                    listed.await.ok().and_then(Result::ok).unwrap_or_default()
+                    let list = async {
+                        let (archive, _) =
+                            self.stores.bucket(url).ok()?.open(&transfer.archive).await.ok()?;
+                        loss::archived_beyond(&archive, transfer).await.ok()
+                    };
+                    tokio::time::timeout(RECEIPT_WAIT, Box::pin(list))
+                        .await
+                        .ok()
+                        .flatten()
+                        .unwrap_or_default()
                 }
             };
             let convert = |LostRequest { position, at, kind, id, name }| api::LostRequest {

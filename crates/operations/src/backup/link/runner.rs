@@ -1,10 +1,10 @@
-//! Runs one controller for each link while this node leads the catalog.
+//! Runs one controller for each link, and a job for each pending fence, while this node leads the catalog.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use archive::link::{Controller, State};
-use engine::catalog::backup::LinkStep;
+use engine::catalog::backup::{Backups, LinkRow, LinkStep};
 use engine::catalog::{NodeState, Placed, PlacementPolicy};
 use engine::id::NodeId;
 use futures_util::future::BoxFuture;
@@ -14,8 +14,10 @@ use procedures::OperationError;
 use runtime::retry::RetryPolicy;
 use runtime::tasks::{Supervisor, TaskSet};
 
+use super::fences::FenceJob;
 use super::host::NodeHost;
 use super::monitor::Monitor;
+use super::stager::{Task, best_cut};
 use super::{Link, refused};
 use crate::backup::{BackupService, is_in_use};
 
@@ -33,13 +35,22 @@ const STAGER_TIMEOUTS: u32 = 3;
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     let parent = tasks.clone();
-    let new = move |service| Links { service, running: TaskSet::new(&parent), empty_at: None };
+    let new = move |service| Links {
+        service,
+        running: TaskSet::new(&parent),
+        fences: TaskSet::new(&parent),
+        monitors: TaskSet::new(&parent),
+        empty_at: None,
+    };
     JobSpec::on_leader("link list").when(is_in_use).spawn(&service.node, tasks, service, new);
 }
 
 struct Links {
     service: Arc<BackupService>,
-    running: TaskSet<String>,
+    /// By hub, store and whether the link is offline, so that no round keeps waiting for a store that was given up.
+    running: TaskSet<(String, String, bool)>,
+    fences: TaskSet<u64>,
+    monitors: TaskSet<String>,
     /// The backup generation at which the catalog had no link. Entering a link raises it.
     empty_at: Option<u64>,
 }
@@ -52,13 +63,21 @@ impl Job for Links {
             if self.empty_at == Some(generation) {
                 return Ok(Next::Idle);
             }
-            let links = node.catalog().backups().await?.links;
-            self.empty_at = links.is_empty().then_some(generation);
-            self.running.sync(links.into_iter().map(|row| row.hub), |hub, tasks| {
+            let Backups { links, fences, .. } = node.catalog().backups().await?;
+            self.empty_at = (links.is_empty() && fences.is_empty()).then_some(generation);
+            self.fences.sync(fences.iter().map(|it| it.id), |id, tasks| {
+                let context = (Arc::clone(&self.service), *id);
+                JobSpec::on_leader(format!("link fence {id}")).spawn(node, tasks, &context, FenceJob::new);
+            });
+            let keys = links.iter().map(|row| (row.hub.clone(), row.url.clone(), row.offline.is_some()));
+            self.running.sync(keys, |(hub, ..), tasks| {
                 let context = (Arc::clone(&self.service), hub.clone());
                 // Clients may be waiting for a switchover, so the delay does not grow.
                 let spec = JobSpec::on_leader(format!("link {hub}")).retry(RetryPolicy::new(PAUSE, PAUSE));
                 spec.spawn(node, tasks, &context, LinkJob::new);
+            });
+            self.monitors.sync(links.into_iter().map(|row| row.hub), |hub, tasks| {
+                let context = (Arc::clone(&self.service), hub.clone());
                 JobSpec::on_leader(format!("link {hub} monitor")).spawn(node, tasks, &context, Monitor::new);
             });
             Ok(Next::Idle)
@@ -98,7 +117,9 @@ impl Job for LinkJob {
             let service = &self.service;
             let link = self.link.insert(service.link(&self.hub).await?);
             let (now, mut assignment) = (service.node.platform().clock.monotonic(), Ok(()));
-            if link.view.is_none() && (link.row.nodes.is_empty() || now >= self.assigned + ASSIGN_EVERY) {
+            let is_following =
+                link.view.is_none() && link.row.offline.is_none() && link.record.moved.is_none();
+            if is_following && (link.row.nodes.is_empty() || now >= self.assigned + ASSIGN_EVERY) {
                 self.assigned = now;
                 assignment = Box::pin(assign(service, link)).await;
             }
@@ -144,8 +165,15 @@ async fn advance(
     link: &Link,
     reads: bool,
 ) -> Result<bool, OperationError> {
+    if link.row.offline.is_some() {
+        return Box::pin(service.advance_offline(link)).await;
+    }
+    if link.record.moved.is_some() && !link.is_superseded() {
+        return Box::pin(service.follow_move(link, &link.record)).await.map(|()| false);
+    }
     let (store, host) = (service.link_store(&link.row)?, NodeHost { service, link });
     let record = if reads {
+        Box::pin(host.check_not_forked()).await?;
         controller.round(&host, &store, &link.record).await?
     } else {
         controller.act(&host, &store, link.record.clone()).await?
@@ -153,6 +181,14 @@ async fn advance(
     let is_promoting = record.owner.cluster == link.cluster
         && record.state() == State::Active
         && record.transfers.last().is_some_and(|transfer| transfer.resumed_at.is_none());
+    if link.row.moving.is_some()
+        && record == link.record
+        && record.state() == State::Active
+        && !is_promoting
+        && !link.is_superseded()
+    {
+        Box::pin(service.begin_move(link)).await?;
+    }
     Ok(record.is_switching() || is_promoting)
 }
 
@@ -192,6 +228,16 @@ async fn assign(service: &BackupService, link: &mut Link) -> Result<(), Operatio
     }
     if nodes.is_empty() {
         nodes.push(founder.0);
+    }
+    // A node keeps its tables until one of the others has a copy.
+    let leaving =
+        link.row.nodes.iter().filter(|id| !nodes.contains(id) && layout.node(NodeId(**id)).is_some());
+    let leaving: Vec<u64> = leaving.copied().collect();
+    if !leaving.is_empty() {
+        let staying = LinkRow { nodes: nodes.clone(), ..link.row.clone() };
+        if best_cut(&service.call_stagers(&staying, &link.record, Task::Status(())).await).is_none() {
+            nodes.extend(leaving);
+        }
     }
     if nodes != link.row.nodes {
         service.step_link(&link.row, LinkStep::Assign(Placed { nodes: nodes.clone() })).await?;

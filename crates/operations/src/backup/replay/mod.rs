@@ -52,11 +52,14 @@ impl BackupService {
     /// Lists the selected commands and, unless it is a dry run, resubmits them in their original order.
     pub fn replay(
         &self,
-        request: Replay,
+        mut request: Replay,
         meter: Arc<Meter>,
     ) -> BoxFuture<'_, Result<ReplayReceipt, OperationError>> {
         Box::pin(async move {
             require_cluster_version(&self.node).await?;
+            if let Some(id) = request.options.failover.filter(|_| request.selector.from.is_none()) {
+                request.selector.from = self.failover_location(&request.selector.hub, id).await?;
+            }
             let Replay { selector, options, by, .. } = &request;
             let (target, hub) = self.node.current_hub(options.into.as_ref().unwrap_or(&selector.hub)).await?;
             if !options.dry_run {

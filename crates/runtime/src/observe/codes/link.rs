@@ -9,7 +9,7 @@ super::codes! { LINK_CODES
     Error LINK_UNCONFIRMED "OL-6031" "ownership of the task hub is unconfirmed" {
         "The node cannot read the hub's ownership record in the backup store, and it has restarted or `link.lease` has expired."
         "It does not serve the hub, because the standby may have taken over. Other hubs are not affected."
-        "Restore access to the store. If you are sure that the standby has not taken over, run `outlast link delete HUB --force`."
+        "Restore access to the store. If the standby has taken over and backs up elsewhere, run `outlast link create HUB --from URL`. If you are sure that it has not and will not, run `outlast link delete HUB --force`."
     }
     Error LINK_NOT_FOUND "OL-6032" "link or receipt not found" {
         "The task hub has no link in this cluster, or its link has no such receipt. A link keeps its last ten."
@@ -17,7 +17,7 @@ super::codes! { LINK_CODES
         "List links with `outlast link status`. Create one on the standby with `outlast link create HUB --from URL`."
     }
     Error LINK_REFUSED "OL-6033" "operation is refused for a linked task hub" {
-        "The operation does not fit this cluster's role or the link's state. A linked hub also cannot be deleted or replaced, and its backup cannot be moved or disabled."
+        "The operation does not fit this cluster's role or the link's state. A linked hub also cannot be deleted or replaced, and its backup cannot be disabled."
         "Nothing was changed."
         "Follow the step in the message. `outlast link status HUB` shows the role and the state."
     }
@@ -40,6 +40,11 @@ super::codes! { LINK_CODES
         "The per-hub probe failed: the hub is frozen, does not exist here, or belongs to another cluster."
         "A load balancer sends the hub's clients elsewhere. This is normal on a standby."
         "If no cluster passes the probe, run `outlast link status` and `outlast backup status`."
+    }
+    Warning LINK_UNFENCED "OL-6038" "the other cluster of a link is not fenced" {
+        "This cluster has taken the hub over, or has left its link, without the backup store."
+        "Nothing stops the other cluster from serving the hub too. This cluster writes the fence when the store returns."
+        "Keep an old owner stopped, and do not fail over to a former standby. If the store is lost, run `outlast backup enable HUB --to URL` with a new location."
     }
     Error BACKUP_KEY "OL-6040" "backup encryption key is wrong or missing" {
         "The backup is encrypted with a key that the node's `backup.encryption_key_file` does not hold, or that file cannot be read."

@@ -1,0 +1,271 @@
+//! Writes a pending fence once its store returns.
+//!
+//! Both clusters may have acted without the store. The hub's history decides between them: an owner that has recorded
+//! its departure no longer reads the store, so a promotion that comes later freezes its own hub.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::Warning;
+use archive::Error;
+use archive::history::{Cause, LINK_CLAIMANT};
+use archive::link::{LinkStore, Moved, Record, State, Transfer};
+use archive::objects::Claim;
+use engine::catalog::HubView;
+use engine::catalog::backup::{LinkRow, LinkStep, PendingFence};
+use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
+use futures_util::future::BoxFuture;
+use node::jobs::{Job, JobError, Next};
+use procedures::OperationError;
+use runtime::observe::codes;
+
+use super::relocation::MOVES_MAX;
+use super::{Link, decode_record};
+use crate::backup::BackupService;
+use crate::backup::report::warning;
+
+const RETRY_EVERY: Duration = Duration::from_secs(2);
+/// A store that has been away for this long is tried less often.
+const LOST_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const RETRY_LOST_EVERY: Duration = Duration::from_secs(60);
+
+pub(super) fn describe(PendingFence { hub, url, is_promotion, .. }: &PendingFence) -> Warning {
+    let detail = if *is_promotion {
+        format!("the old owner of task hub {hub:?} is not fenced in {url} until that store returns")
+    } else {
+        format!(
+            "the link of task hub {hub:?} was deleted by force, and a failover through {url} would give it two owners"
+        )
+    };
+    warning(&codes::LINK_UNFENCED, detail)
+}
+
+impl BackupService {
+    /// One warning for each pending fence.
+    pub fn fence_warnings(&self) -> BoxFuture<'_, Result<Vec<Warning>, OperationError>> {
+        Box::pin(
+            async move { Ok(self.node.catalog().backups().await?.fences.iter().map(describe).collect()) },
+        )
+    }
+}
+
+pub(super) struct FenceJob {
+    service: Arc<BackupService>,
+    id: u64,
+    has_warned: bool,
+}
+
+impl FenceJob {
+    pub(super) fn new((service, id): (Arc<BackupService>, u64)) -> Self {
+        Self { service, id, has_warned: false }
+    }
+}
+
+impl Job for FenceJob {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let service = &*self.service;
+            let fences = service.node.catalog().backups().await?.fences;
+            let Some(fence) = fences.iter().find(|it| it.id == self.id) else { return Ok(Next::Done) };
+            let attempt = Attempt { service, fence, own: decode_record(&fence.record)? };
+            let outcome = match attempt.own.transfers.last().filter(|_| fence.is_promotion) {
+                Some(transfer) => Box::pin(attempt.fence_old_owner(transfer)).await,
+                None => Box::pin(attempt.fence_standby()).await,
+            };
+            match outcome {
+                Ok(true) => {
+                    let row = LinkRow { hub: fence.hub.clone(), ..LinkRow::default() };
+                    service.step_link(&row, LinkStep::Settle(fence.id)).await?;
+                    tracing::info!(hub = fence.hub, url = fence.url, "the store of a link has returned");
+                }
+                // The store may never return, which must not keep the cluster unhealthy.
+                Err(why) if !self.has_warned => {
+                    self.has_warned = true;
+                    let code = &codes::LINK_UNFENCED;
+                    tracing::warn!(code = code.id, hub = fence.hub, url = fence.url, %why, "{}", code.title);
+                }
+                Ok(false) | Err(_) => {}
+            }
+            let is_lost = service.now().since(fence.since.into()) > LOST_AFTER;
+            Ok(Next::Pause(if is_lost { RETRY_LOST_EVERY } else { RETRY_EVERY }))
+        })
+    }
+}
+
+/// One attempt at a fence. Its steps are safe to repeat, and return whether the fence is settled.
+struct Attempt<'a> {
+    service: &'a BackupService,
+    fence: &'a PendingFence,
+    /// The record under which this cluster went on without the store.
+    own: Record,
+}
+
+impl Attempt<'_> {
+    /// The hub that has the name now. A restore may have replaced the original.
+    async fn view(&self) -> Result<Option<HubView>, OperationError> {
+        let hubs = self.service.node.catalog().hubs().await?;
+        Ok(hubs.into_iter().find(|it| it.name == self.fence.hub && it.deleted.is_none()))
+    }
+
+    async fn link(&self) -> Result<Option<Link>, OperationError> {
+        match self.service.link(&self.fence.hub).await {
+            Err(error) if error.code() == &codes::LINK_NOT_FOUND => Ok(None),
+            link => link.map(Some),
+        }
+    }
+
+    /// Freezes this cluster's hub permanently, because another owner was recorded first.
+    async fn yield_hub(&self) -> Result<bool, OperationError> {
+        let (service, code) = (self.service, &codes::HUB_SUPERSEDED);
+        if self.view().await?.is_some() {
+            let (_, hub) = Box::pin(service.node.current_hub(&self.fence.hub)).await?;
+            hub.maintain_all(&Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
+        }
+        tracing::error!(code = code.id, hub = self.fence.hub, url = self.fence.url, "{}", code.title);
+        // A link that this hub has started elsewhere would report a healthy owner.
+        match self.link().await?.filter(|it| it.is_owner() && it.record.state() != State::Ended) {
+            Some(link) if link.row.offline.is_some() => {
+                service.step_link(&link.row, LinkStep::Abandon(())).await?
+            }
+            Some(link) if link.row.url != self.fence.url => {
+                service.append_record(&link, &link.record.next(State::Ended)).await?
+            }
+            Some(_) | None => {}
+        }
+        Ok(true)
+    }
+
+    /// After a forced deletion: re-enters the link, ends it, or yields to the standby.
+    async fn fence_standby(&self) -> Result<bool, OperationError> {
+        let (PendingFence { hub, url, .. }, stores, me) =
+            (self.fence, &self.service.stores, &self.own.owner.cluster);
+        let store = stores.link_store_at(url, hub)?;
+        let (newest, view) = (store.read_on(self.own.number).await?, self.view().await?);
+        if self.link().await?.is_some_and(|it| it.row.url == *url) {
+            return Ok(true);
+        }
+        if newest.owner.cluster != *me {
+            let is_superseded = view.is_some_and(|it| it.lineage().0 <= newest.lineage);
+            return if is_superseded { self.yield_hub().await } else { Ok(true) };
+        }
+        if newest.state() != State::Ended {
+            // Discovery re-enters the link.
+            let is_here =
+                view.as_ref().is_some_and(|it| it.backup.url == *url && it.lineage().0 == newest.lineage);
+            if is_here || !store.append(&newest.next(State::Ended)).await? {
+                return Ok(false);
+            }
+        }
+        let histories = stores.histories(url, hub).await?;
+        let last =
+            histories.of_archive(&newest.archive).and_then(|it| it.owners().rfind(|it| it.cluster == *me));
+        if let Some(view) = view.filter(|_| last.is_some_and(|it| it.cause() != Cause::Detached)) {
+            stores.record_ownership(&view, url, None).await?;
+        }
+        Ok(true)
+    }
+
+    /// After a promotion: enters it wherever the old owner looks, which is elsewhere if that has moved the link.
+    async fn fence_old_owner(&self, transfer: &Transfer) -> Result<bool, OperationError> {
+        let (stores, hub, mut url) = (&self.service.stores, &self.fence.hub, self.fence.url.clone());
+        for _ in 0..MOVES_MAX {
+            let store = stores.link_store_at(&url, hub)?;
+            let newest = store.newest().await?;
+            if let Some(entered) = newest.as_ref().filter(|it| it.contains(transfer)) {
+                return self.conclude((&store, &url), entered, transfer).await;
+            }
+            let claimed = Box::pin(self.claim(&url, newest.as_ref(), transfer)).await?;
+            if claimed == Some(false) {
+                return self.yield_hub().await;
+            }
+            let newest = newest.ok_or_else(|| store.not_found())?;
+            let Some(mut next) = newest.fence(&self.own) else {
+                // A new store is in the lost one's place, and a standby has joined there.
+                if let Some(link) =
+                    self.link().await?.filter(|it| it.row.offline.is_some() && it.row.url == url)
+                {
+                    self.service.step_link(&link.row, LinkStep::Abandon(())).await?;
+                }
+                return Ok(claimed.is_some());
+            };
+            if let (Some(to), Some(first)) = (&newest.moved, newest.continuation(&url)) {
+                stores.link_store_at(&to.url, hub)?.append(&first).await?;
+                url.clone_from(&to.url);
+                continue;
+            }
+            if !self.link().await?.is_some_and(|it| it.row.url == url) {
+                next = self.ending(next, transfer).await?;
+            }
+            return Ok(store.append(&next).await? && self.conclude((&store, &url), &next, transfer).await?);
+        }
+        Err(Error::Unavailable(format!("the link has moved more than {MOVES_MAX} times")).into())
+    }
+
+    /// Enters the promotion in the old owner's history. Returns whether it won; `None` if the store has no such history.
+    async fn claim(
+        &self,
+        url: &str,
+        newest: Option<&Record>,
+        transfer: &Transfer,
+    ) -> Result<Option<bool>, OperationError> {
+        let (stores, old) = (&self.service.stores, &self.own.standby.cluster);
+        // The second pass sees a record that came in between, and detaches a hub that is backed up elsewhere.
+        for _ in 0..2 {
+            let histories = stores.histories(url, &self.fence.hub).await?;
+            let of_old = || histories.all.iter().rfind(|it| it.involves(old));
+            let Some(history) = histories.of_archive(&transfer.archive).or_else(of_old) else {
+                return Ok(None);
+            };
+            if self.own.is_overtaken(history, newest) {
+                return Ok(Some(false));
+            }
+            // Partition leaders read the claim, also after a forced deletion and in release 0.1.0.
+            let claim = Claim { by: LINK_CLAIMANT.to_owned(), at: self.service.now().into() };
+            if let Some((archive, _)) =
+                self.own.predecessor(history).and_then(|it| histories.archives.get(&it.archive))
+                && archive.supersede(&claim).await?.by != claim.by
+            {
+                return Ok(Some(false));
+            }
+            if let Some(view) = self.view().await?.filter(|it| it.lineage().0 == self.own.lineage) {
+                stores.record_ownership(&view, url, None).await?;
+            }
+        }
+        Ok(Some(true))
+    }
+
+    /// Makes `record` the link's last in its store. It names the place where the link continues, if it does.
+    async fn ending(&self, record: Record, transfer: &Transfer) -> Result<Record, OperationError> {
+        let link = self.link().await?.filter(|it| it.row.offline.is_none() && it.record.contains(transfer));
+        let moved = link.map(|it| Moved { url: it.row.url, number: it.record.number });
+        Ok(Record { state: State::Ended.into(), moved, ..record })
+    }
+
+    /// Once the store has the promotion, the link either continues there or ends there.
+    async fn conclude(
+        &self,
+        (store, url): (&LinkStore, &str),
+        entered: &Record,
+        transfer: &Transfer,
+    ) -> Result<bool, OperationError> {
+        let is_live = entered.state() != State::Ended;
+        match self.link().await? {
+            Some(link) if link.row.offline.is_some() && link.record.contains(transfer) => {
+                if is_live {
+                    self.service.relocate(&link.row, url, entered).await?;
+                } else if link.record.transfers.last().is_some_and(|it| it.resumed_at.is_some()) {
+                    self.service.step_link(&link.row, LinkStep::Abandon(())).await?;
+                } else {
+                    return Ok(false);
+                }
+                Ok(true)
+            }
+            Some(link) if link.row.url == url => Ok(true),
+            Some(_) | None if entered.owner.cluster != self.own.owner.cluster => self.yield_hub().await,
+            Some(_) | None if is_live => {
+                Ok(store.append(&self.ending(entered.next(State::Ended), transfer).await?).await?)
+            }
+            Some(_) | None => Ok(true),
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Fails over without the store. The catalog holds each stage, so any leader resumes it, and `fences` tells the store.
+
+use std::collections::BTreeMap;
+
+use api::{FailoverPlan, HubLink};
+use archive::link::{Host, Record, Request, StandbyCut, State, Transfer};
+use archive::objects::Descriptor;
+use engine::catalog::backup::{CutPoint, LinkRow, LinkStep, OfflineFailover, OfflineStep};
+use engine::time::Timestamp;
+use procedures::OperationError;
+
+use super::host::NodeHost;
+use super::operations::{ALIVE_WITHIN, plan_of};
+use super::stager::{Report, Task, best_copy};
+use super::{Link, observed, refused};
+use crate::backup::BackupService;
+
+fn no_copy(hub: &str) -> OperationError {
+    refused(format!(
+        "no reachable node of this cluster has a complete copy of task hub {hub:?}; start the nodes that are down, \
+         or restore access to the store"
+    ))
+}
+
+/// The tables to promote, and the nodes that hold them.
+fn choose_copy(link: &Link, reports: &BTreeMap<u64, Report>) -> Option<(Descriptor, StandbyCut, Vec<u64>)> {
+    let holders = |archive: &str, cut: &StandbyCut, may_be_promoted: bool| {
+        let is_at_cut =
+            |it: &StandbyCut| (&it.indexes, it.adopted.lineage) == (&cut.indexes, cut.adopted.lineage);
+        let holding = reports.iter().filter(|(_, report)| {
+            report.descriptor.as_ref().is_some_and(|it| it.archive == archive)
+                && report.held.as_ref().map_or(may_be_promoted, is_at_cut)
+        });
+        let nodes: Vec<u64> = holding.map(|(node, _)| *node).collect();
+        Some((reports.get(nodes.first()?)?.descriptor.clone()?, cut.clone(), nodes))
+    };
+    // Tables report no cut once their promotion has begun. A note marks a transfer that has replaced another.
+    let begun = link.record.founding().filter(|it| link.is_owner() && it.note.is_empty());
+    let begun = begun.and_then(|it| holders(&it.archive, &it.cut, true));
+    let best = best_copy(reports).and_then(|(descriptor, cut)| holders(&descriptor.archive, &cut, false));
+    if link.row.offline_version() <= 1 { begun.or(best) } else { best.or(begun) }
+}
+
+impl BackupService {
+    pub(super) async fn offline_plan(&self, link: &Link) -> Result<FailoverPlan, OperationError> {
+        self.stores.require_relocation().await?;
+        let (row, hub) = (&link.row, &link.row.hub);
+        if link.view.is_some() {
+            return Err(refused(format!(
+                "this cluster already has task hub {hub:?}; see `outlast link status {hub}`"
+            )));
+        }
+        let seen = self.link_heartbeat(link, &link.peer().cluster).await.map(|it| Timestamp::from(it.at));
+        if !link.is_owner() && seen.is_some_and(|at| self.now().since(at) < ALIVE_WITHIN) {
+            return Err(refused(format!(
+                "the store is reachable and the owner wrote to it seconds ago; run `outlast link switchover {hub}`, \
+                 or `outlast link failover {hub}`"
+            )));
+        }
+        let mut reports = self.call_stagers(row, &link.record, Task::Status(())).await;
+        // The tables may still be opening. Waiting for them would interrupt a download from a store that works.
+        if seen.is_none() && best_copy(&reports).is_none() {
+            reports = self.call_stagers(row, &link.record, Task::Inspect(())).await;
+        }
+        let (descriptor, cut, _) = choose_copy(link, &reports).ok_or_else(|| no_copy(hub))?;
+        let mut plan = plan_of(link, &format!("copy of {}", descriptor.archive), &cut, seen);
+        let mut warnings = vec![
+            format!(
+                "Nothing stops the owner until both clusters reach {}. Make sure it is down and stays down.",
+                row.url
+            ),
+            "Writes that reached the store but not this cluster are lost too.".to_owned(),
+            "The hub has no backup until the store returns, or you enable one elsewhere.".to_owned(),
+        ];
+        if seen.is_some() {
+            warnings.push(format!("The store responds. `outlast link failover {hub}` may lose less."));
+        }
+        if reports.len() < row.nodes.len() {
+            warnings.push("A node of this cluster does not respond, and its copy may be newer.".to_owned());
+        }
+        warnings.append(&mut plan.warnings);
+        Ok(FailoverPlan { warnings, ..plan })
+    }
+
+    /// Stops the standby from following. Repeating it discards a cut whose holders are all down.
+    pub(super) async fn begin_offline_failover(
+        &self,
+        link: Link,
+        by: &str,
+    ) -> Result<HubLink, OperationError> {
+        let request = Request { by: by.to_owned(), ..Request::default() };
+        let record = Record { state: State::FailingOver.into(), request, moved: None, ..link.record.clone() };
+        let link = Link { record, ..link };
+        let holders = link.row.offline.clone().unwrap_or_default().holders;
+        let chosen = LinkRow { nodes: holders, ..link.row.clone() };
+        let reports = self.call_stagers(&chosen, &link.record, Task::Status(())).await;
+        if reports.values().all(|it| !it.error.is_empty()) {
+            self.step_offline(&link, &link.record, Vec::new()).await?;
+        }
+        Ok(Box::pin(self.describe_link(&link)).await)
+    }
+
+    async fn step_offline(
+        &self,
+        link: &Link,
+        record: &Record,
+        holders: Vec<u64>,
+    ) -> Result<(), OperationError> {
+        let state = OfflineFailover { version: link.row.offline_version() + 1, holders };
+        self.step_link(&link.row, LinkStep::Offline(OfflineStep { state, observed: observed(record) })).await
+    }
+
+    /// Takes the next step. Returns whether clients are waiting for another.
+    pub(super) async fn advance_offline(&self, link: &Link) -> Result<bool, OperationError> {
+        let (host, holders) =
+            (NodeHost { service: self, link }, link.row.offline.clone().unwrap_or_default().holders);
+        match link.record.transfers.last().filter(|_| !holders.is_empty()) {
+            None => self.choose_cut(&host).await?,
+            Some(transfer) if link.view.is_none() => self.found_offline(&host, transfer, holders).await?,
+            Some(transfer) if transfer.resumed_at.is_none() => {
+                if host.activate().await? {
+                    let resumed = link.record.amend(|it| it.resumed_at = Some(self.now().into()));
+                    self.step_offline(link, &Record { number: link.record.number, ..resumed }, holders)
+                        .await?;
+                }
+            }
+            Some(_) => return Box::pin(self.begin_move(link)).await.map(|()| false),
+        }
+        Ok(true)
+    }
+
+    async fn choose_cut(&self, host: &NodeHost<'_>) -> Result<(), OperationError> {
+        let link = host.link;
+        let mut reports = self.call_stagers(&link.row, &link.record, Task::Inspect(())).await;
+        let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
+        reports.retain(|_, report| report.is_done);
+        let (descriptor, mut cut, holders) =
+            choose_copy(link, &reports).ok_or_else(|| error.unwrap_or_else(|| no_copy(&link.row.hub)))?;
+        if cut.adopted.owner.is_empty() {
+            cut.adopted.owner = host.fit(descriptor.hub).await?.owner.unwrap_or_default();
+        }
+        let record = link.record.attest(host.member(), (descriptor.archive, cut), self.now());
+        self.step_offline(link, &record, holders).await
+    }
+
+    async fn found_offline(
+        &self,
+        host: &NodeHost<'_>,
+        transfer: &Transfer,
+        holders: Vec<u64>,
+    ) -> Result<(), OperationError> {
+        let (row, record) = (LinkRow { nodes: holders, ..host.link.row.clone() }, &host.link.record);
+        let reports = self.call_stagers(&row, record, Task::Status(())).await;
+        let Some(descriptor) = reports.into_values().find_map(|it| it.descriptor) else {
+            return Err(refused(format!(
+                "the nodes with the newest copy do not respond; start them, or choose another copy with \
+                 `outlast link failover {} --without-store`",
+                row.hub
+            )));
+        };
+        let founders = host.promote_tables(&row, record, transfer).await?;
+        if founders.is_empty() {
+            return Ok(());
+        }
+        let cut = transfer.cut.indexes.iter().map(|index| CutPoint { snapshot: 0, index: *index }).collect();
+        host.create_hub(descriptor, transfer, cut, founders).await
+    }
+}

@@ -1,0 +1,175 @@
+//! Ends links, and refuses to erase what may be the last copy of a hub.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::DeleteLinkQuery;
+use archive::Timeline;
+use archive::link::{Heartbeat, Record, State, frozen_by};
+use engine::catalog::AdminOp;
+use engine::catalog::backup::{LinkStep, RELOCATION_SINCE};
+use engine::id::NodeId;
+use engine::partition::maintenance::Operation;
+use futures_util::future::BoxFuture;
+use node::catalog::access::audit_event;
+use procedures::OperationError;
+use tokio::time::timeout;
+
+use super::operations::ALIVE_WITHIN;
+use super::stager::{Task, best_copy};
+use super::{Link, refused, with_remedy};
+use crate::backup::BackupService;
+
+/// How long a forced deletion tries to reach the store.
+const FORCE_WAIT: Duration = Duration::from_secs(5);
+/// How long the store has to show a restore point.
+const BACKUP_WAIT: Duration = Duration::from_secs(15);
+
+/// Whether `record` proves that the takeover behind this freeze can no longer complete.
+///
+/// Otherwise the standby may finish it once the store is back, without the writes that a thaw would admit.
+fn is_released(reason: &str, record: &Record) -> bool {
+    matches!(record.state(), State::Active | State::Ended)
+        && frozen_by(reason).is_some_and(|request| request < record.number)
+}
+
+impl BackupService {
+    /// Ends a link for both clusters. That also cancels a switchover or failover that has not moved ownership yet.
+    pub fn delete_link<'a>(
+        &'a self,
+        hub: &'a str,
+        options: &'a DeleteLinkQuery,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let known = self.link(hub).await?;
+            if !options.discard_copy && Box::pin(self.may_be_last_copy(&known, None)).await {
+                return Err(refused(format!(
+                    "this standby may hold the last copy of task hub {hub:?}: its store shows no restorable backup. \
+                     Take over with `outlast link failover {hub} --without-store`, or follow the owner with \
+                     `outlast link create {hub} --from URL`. To erase the copy, add --discard-copy"
+                )));
+            }
+            let operation = if options.force { AdminOp::ForceDeleteLink } else { AdminOp::DeleteLink };
+            let discarded = if options.discard_copy { "; discard copy" } else { "" };
+            let event = audit_event(operation, hub, &format!("{}{discarded}", known.row.url));
+            if options.force {
+                self.node.catalog().record_audit_event(by, event).await?;
+                return Box::pin(self.force_delete(known)).await;
+            }
+            let remedy = "To leave the link without the store, add --force";
+            let link = self.current_link(hub).await.map_err(|it| with_remedy(it, remedy))?;
+            if link.row.offline.is_none() && link.record.state() == State::Ended {
+                let moving =
+                    link.record.moved.map(|it| format!("the link is moving to {}. {remedy}", it.url));
+                return moving.map_or(Ok(()), |why| Err(refused(why)));
+            }
+            self.node.catalog().record_audit_event(by, event).await?;
+            match link.row.offline {
+                // The pending fence ends the link in the store.
+                Some(_) => self.step_link(&link.row, LinkStep::Abandon(())).await,
+                None => self.append_record(&link, &link.record.next(State::Ended)).await,
+            }
+        })
+    }
+
+    /// Leaves a link even without the store. A superseded owner is retired as it is. Any other serves again,
+    /// unless an undecided takeover has frozen it.
+    async fn force_delete(&self, known: Link) -> Result<(), OperationError> {
+        let hub = known.row.hub.clone();
+        let link = match timeout(FORCE_WAIT, Box::pin(self.current_link(&hub))).await {
+            Ok(Ok(link))
+                if link.row.offline.is_none()
+                    && !link.is_superseded()
+                    && link.record.state() != State::Ended =>
+            {
+                return self.append_record(&link, &link.record.next(State::Ended)).await;
+            }
+            Ok(Ok(link)) => link,
+            Ok(Err(_)) | Err(_) => known,
+        };
+        match &link.view {
+            Some(view) if link.is_superseded() => {
+                self.step_link(&link.row, LinkStep::Retire(view.id.0)).await?
+            }
+            Some(_) => {
+                let (_, open) = Box::pin(self.node.current_hub(&hub)).await?;
+                let freezes = open.maintenance_of_all().await?.into_iter().flat_map(|it| it.state.freezes);
+                let reasons: BTreeSet<_> = freezes.filter(|it| is_released(it, &link.record)).collect();
+                for reason in reasons {
+                    open.maintain_all(&Operation::Thaw(reason)).await?;
+                }
+            }
+            None => {}
+        }
+        let has_fences = self.node.catalog().has_cluster_version(RELOCATION_SINCE).await?;
+        let step = if has_fences { LinkStep::Abandon(()) } else { LinkStep::Leave(()) };
+        self.step_link(&self.link(&hub).await?.row, step).await?;
+        // Opens this node's gate before the caller's next request.
+        drop(Box::pin(self.node.current_hub(&hub)).await);
+        Ok(())
+    }
+
+    /// Fails if removing the node may erase the last copy of a hub whose standby this cluster is.
+    pub fn check_standby_copies(&self, node: NodeId) -> BoxFuture<'_, Result<(), OperationError>> {
+        Box::pin(async move {
+            for row in self.node.catalog().backups().await?.links {
+                let hub = &row.hub;
+                if row.nodes.contains(&node.0)
+                    && Box::pin(self.may_be_last_copy(&self.link(hub).await?, Some(node.0))).await
+                {
+                    return Err(refused(format!(
+                        "the node may hold the last copy of task hub {hub:?}: its store shows no restorable backup. \
+                         First run `outlast link failover {hub} --without-store`, or add --force to erase the copy"
+                    )));
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Whether nothing is known to remain without the standby's tables on one node, or on all.
+    async fn may_be_last_copy(&self, link: &Link, node: Option<u64>) -> bool {
+        let Link { row, record, view, .. } = link;
+        let is_recent = |it: Heartbeat| self.now().since(it.at.into()) < ALIVE_WITHIN;
+        if view.is_some()
+            || row.nodes.is_empty()
+            || (!link.is_owner()
+                && self.link_heartbeat(link, &record.owner.cluster).await.is_some_and(is_recent))
+        {
+            return false;
+        }
+        let restore_point = async {
+            let (archive, _) = self.stores.bucket(&row.url).ok()?.open(&record.archive).await.ok()?;
+            Timeline::load(&archive).await.ok()?.cut(None).await.ok()
+        };
+        if matches!(timeout(BACKUP_WAIT, Box::pin(restore_point)).await, Ok(Some(_))) {
+            return false;
+        }
+        let mut reports = self.call_stagers(row, record, Task::Status(())).await;
+        reports.retain(|id, _| node.is_some_and(|erased| erased != *id));
+        best_copy(&reports).is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use archive::link::freeze_reason;
+
+    use super::*;
+
+    #[test]
+    fn a_forced_deletion_keeps_the_freeze_of_an_undecided_takeover() {
+        for (number, state, expected) in [
+            (4, State::Active, false),
+            (5, State::Requested, false),
+            (6, State::Frozen, false),
+            (7, State::FailingOver, false),
+            (7, State::Active, true),
+            (7, State::Ended, true),
+        ] {
+            let record = Record { number, state: state.into(), ..Record::default() };
+            assert_eq!(is_released(&freeze_reason(5), &record), expected, "{number} {state:?}");
+        }
+    }
+}
