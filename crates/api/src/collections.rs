@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::client::operations;
-use crate::json::present;
+use crate::json::{as_decimal, decimal, present};
 use crate::keyword::keywords;
 use crate::{AsOf, NewHolder, PageQuery, ReleaseSingletonQuery};
 
@@ -151,6 +151,15 @@ pub struct Transaction {
     /// The fencing token of an active process. The transaction is refused if that process has lost its role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fence: Option<u64>,
+    /// The fencing token in decimal, for clients that cannot send a 64-bit number exactly. It overrides `fence`.
+    #[serde(
+        default,
+        deserialize_with = "decimal",
+        serialize_with = "as_decimal",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<String>, pattern = "^[0-9]{1,19}$")]
+    pub fence_text: Option<u64>,
     /// Only check whether it would commit. This needs no write permission.
     #[serde(default)]
     pub dry_run: bool,
@@ -238,6 +247,9 @@ pub struct ActiveProcess {
     pub holder: String,
     /// The fencing token for its transactions. If a renewal returns another one, the role was lost in between.
     pub fence: u64,
+    /// `fence` in decimal. It can exceed 2^53, above which JavaScript and other JSON parsers round numbers.
+    #[serde(default)]
+    pub fence_text: String,
     /// The partition's lineage. It starts at 1 and rises with each restore or recovery.
     pub lineage: u64,
     /// Time the role was acquired.

@@ -1,7 +1,7 @@
 //! Serde helpers shared by the API types.
 
 use serde::de::{DeserializeOwned, Error, Visitor};
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 
@@ -15,6 +15,18 @@ pub(crate) fn whole_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<
 /// Like [`whole_number`], but rejects `null`.
 pub(crate) fn required_whole_number<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
     whole_number(from)?.ok_or_else(|| Error::custom("null is not a whole number"))
+}
+
+/// Reads a number from a string of digits.
+pub(crate) fn decimal<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+    let Some(text) = Option::<String>::deserialize(from)? else { return Ok(None) };
+    let number = text.parse().ok().filter(|_| text.len() < 20 && !text.starts_with('+'));
+    number.map(Some).ok_or_else(|| Error::custom("expected a string of 1 to 19 digits"))
+}
+
+/// The inverse of [`decimal`].
+pub(crate) fn as_decimal<S: Serializer>(number: &Option<u64>, to: S) -> Result<S::Ok, S::Error> {
+    number.map(|it| it.to_string()).serialize(to)
 }
 
 /// Keeps a `null` payload distinct from an absent one.
@@ -114,6 +126,16 @@ mod tests {
         let mut lease = json!(HubLease::default());
         lease["grants"] = json!([{ "site": "west", "added": 1 }]);
         assert_eq!(from_value::<HubLease>(lease).unwrap().grants[0].site, "west");
+    }
+
+    #[test]
+    fn a_fence_in_a_string_is_exact() {
+        let body = |text: &str| json!({ "operations": [], "fence_text": text, "dry_run": false });
+        let read: Transaction = from_value(body("9007199254740993")).unwrap();
+        assert_eq!((read.fence_text, json!(read)), (Some((1 << 53) + 1), body("9007199254740993")));
+        for text in ["", "+1", "-1", "1e3", "18446744073709551616"] {
+            assert!(from_value::<Transaction>(body(text)).is_err(), "{text}");
+        }
     }
 
     #[test]

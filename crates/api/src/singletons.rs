@@ -29,6 +29,9 @@ pub struct Singleton {
     /// Fencing token, higher than that of every earlier holder. Send it with each write and reject lower
     /// ones.
     pub number: u64,
+    /// `number` in decimal. It can exceed 2^53, above which JavaScript and other JSON parsers round numbers.
+    #[serde(default)]
+    pub number_text: String,
     /// Time it was acquired.
     pub since: String,
     /// Expiry time, unless renewed.

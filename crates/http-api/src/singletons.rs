@@ -127,7 +127,15 @@ async fn release(
 
 fn to_api(name: String, held: singletons::Singleton) -> Singleton {
     let singletons::Singleton { holder, number, since, until } = held;
-    Singleton { schema: SCHEMA, name, holder, number, since: time(since.into()), until: time(until.into()) }
+    Singleton {
+        schema: SCHEMA,
+        name,
+        holder,
+        number,
+        number_text: number.to_string(),
+        since: time(since.into()),
+        until: time(until.into()),
+    }
 }
 
 async fn holder_of(app: &App, hub: &str, id: &InstanceId) -> Result<Option<singletons::Singleton>, Problem> {

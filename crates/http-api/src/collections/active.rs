@@ -122,6 +122,7 @@ fn to_api(partition: PartitionId, active: Singleton) -> ActiveProcess {
         lineage: active.lineage(),
         holder: active.holder,
         fence: active.number,
+        fence_text: active.number.to_string(),
         since: time(active.since.into()),
         until: time(active.until.into()),
     }

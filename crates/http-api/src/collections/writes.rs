@@ -107,7 +107,7 @@ fn single(op: TransactionVerb, path: &CollectionPath, value: Option<Box<RawValue
     let (dictionary, queue) = if path.key.is_some() { (name, None) } else { (None, name) };
     let operation =
         TransactionOperation { op, dictionary, key: path.key.clone(), queue, value, version: None };
-    Transaction { operations: vec![operation], fence: None, dry_run: false }
+    Transaction { operations: vec![operation], ..Transaction::default() }
 }
 
 async fn commit(
@@ -115,8 +115,9 @@ async fn commit(
     hub: &str,
     choice: &PartitionChoice,
     key: IdempotencyKey,
-    Transaction { operations, fence, dry_run }: Transaction,
+    Transaction { operations, fence, fence_text, dry_run }: Transaction,
 ) -> Result<JsonBody<TransactionResult>, Problem> {
+    let fence = fence_text.or(fence);
     let command = Transact { operations: parse::operations(operations)?, request: key.request, fence };
     if !dry_run && command.has(Verb::Put) {
         // As with a start, this creates the hub on a node that creates hubs on first use.
