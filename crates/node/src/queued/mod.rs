@@ -118,6 +118,11 @@ impl Queued {
         self.store().list()
     }
 
+    /// The command of a pending write, if it can be read.
+    pub fn command(&self, number: u64) -> Option<Command> {
+        self.store().command(number).ok()
+    }
+
     /// The count of writes that await sending or an operator's decision. At least 1 if the file is unreadable.
     pub fn waiting(&self) -> u32 {
         let Summary { waiting, fault, .. } = self.summary();

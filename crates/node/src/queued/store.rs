@@ -337,11 +337,14 @@ impl Store {
             write.unsure_ms = Some(self.now_ms());
             self.put(number, write, Vec::new())?;
         }
+        Ok(Some(Attempt { number, instance, command: self.command(number)?, is_first }))
+    }
+
+    pub(super) fn command(&self, number: u64) -> Result<Command, QueueError> {
         let lost = || QueueError::File(format!("the command of write {number} is missing"));
         let tables = self.tables.as_ref().ok_or_else(lost)?;
         let stored = tables.get(&key(b'c', number)).map_err(file)?.ok_or_else(lost)?;
-        let command = Entry::decode(stored).ok().and_then(|entry| entry.command).ok_or_else(lost)?;
-        Ok(Some(Attempt { number, instance, command, is_first }))
+        Entry::decode(stored).ok().and_then(|entry| entry.command).ok_or_else(lost)
     }
 
     /// Marks a write as not applied, to be sent once its partition has a leader. `false` if it is not pending.

@@ -10,6 +10,7 @@ use engine::partition::maintenance::Barrier;
 use futures_util::future::try_join_all;
 use node::Hub;
 use procedures::OperationError;
+use prost::Message;
 use runtime::observe::codes;
 
 use super::refused;
@@ -17,8 +18,8 @@ use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
 use crate::backup::replay::{client_request, for_each_applied};
 
-/// Requests in one receipt.
-const LISTED_MAX: usize = 100_000;
+/// The size of a loss report, which is one object. That is about a million requests.
+const LISTED_BYTES_MAX: usize = 96 << 20;
 /// Entries per partition that a preliminary receipt reads.
 const PRELIMINARY_ENTRIES_MAX: u64 = 10_000;
 
@@ -95,15 +96,15 @@ impl BackupService {
         let (cut, scratch, pinned) = (cut_points(&archive, transfer).await?, self.scratch(), archive.clone());
         let work = async move || {
             let (mut requests, mut note, meter) = (Vec::new(), String::new(), Meter::default());
+            let mut bytes = 0;
             for (partition, window) in (0..).zip(cut.into_iter().zip(ends)) {
                 let scanned =
                     for_each_applied((&archive, partition), window, &scratch, &meter, &mut |applied| {
-                        requests.extend(client_request(
-                            (partition, applied.index),
-                            applied.at,
-                            &applied.command,
-                        ));
-                        Ok(requests.len() < LISTED_MAX)
+                        let request =
+                            client_request((partition, applied.index), applied.at, &applied.command);
+                        bytes += request.as_ref().map_or(0, Message::encoded_len);
+                        requests.extend(request);
+                        Ok(bytes < LISTED_BYTES_MAX)
                     })
                     .await;
                 match scanned {
@@ -113,8 +114,8 @@ impl BackupService {
                     scanned => scanned?,
                 }
             }
-            if requests.len() >= LISTED_MAX {
-                note += &format!("The list ends after {LISTED_MAX} requests. ");
+            if bytes >= LISTED_BYTES_MAX {
+                note += &format!("The list ends after {} requests. ", requests.len());
             }
             Ok(Loss { requests, note })
         };

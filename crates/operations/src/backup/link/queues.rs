@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use super::refused;
 use crate::backup::BackupService;
+use crate::backup::replay::client_request;
 
 const CALL: NodeCall<Call, Loss> = NodeCall::protobuf(Service::QueuedWrites);
 const REPLY_WAIT: Duration = Duration::from_secs(5);
@@ -50,12 +51,14 @@ impl BackupService {
         }
         let mut writes = queued.list();
         writes.retain(|(_, write, status)| write.hub == call.hub && !matches!(status, WriteStatus::Ended(_)));
+        let name =
+            |number| Some(client_request((0, number), Timestamp::ZERO, &queued.command(number)?)?.name);
         let requests = writes.into_iter().map(|(number, write, _)| LostRequest {
             position: number.to_string(),
             at: show_time(Timestamp::ZERO.plus(Duration::from_millis(write.queued_ms))),
             kind: write.verb,
             id: write.instance,
-            name: String::new(),
+            name: name(number).unwrap_or_default(),
         });
         let note = queued.fault().map(|error| error.to_string()).unwrap_or_default();
         Loss { requests: requests.collect(), note }

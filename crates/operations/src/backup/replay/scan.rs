@@ -13,8 +13,9 @@ use archive::{Archive, Error, show_time};
 use engine::catalog::backup::CutPoint;
 use engine::event::EventKind;
 use engine::id::{EntityId, InstanceId};
-use engine::partition::collections::Verb;
+use engine::partition::collections::{Kind, Operation, Verb};
 use engine::partition::command::{Command, DeleteEntity, Purge, RequestId};
+use engine::partition::schedules::command::Change;
 use engine::payload::{self, Reference};
 use engine::time::Timestamp;
 use futures_util::future::{LocalBoxFuture, ready};
@@ -272,15 +273,21 @@ pub(in crate::backup) fn client_request(
     let (kind, id, name) = match command {
         Command::Transact(it) => {
             let writes = || it.operations.iter().filter(|it| it.verb() != Verb::Check);
-            let verb = |verb| if verb == Verb::Put { "put" } else { "remove" };
-            changes = Vec::from_iter(
-                writes().map(|it| format!("{} {}/{}", verb(it.verb()), it.collection, it.key)),
-            )
-            .join(", ");
+            changes = Vec::from_iter(writes().map(describe_write)).join(", ");
             ("transaction", writes().next()?.collection.as_str(), changes.as_str())
         }
-        Command::PutSchedule(it) => ("schedule", it.name.as_str(), ""),
-        Command::ChangeSchedule(it) => ("schedule", it.name.as_str(), ""),
+        Command::PutSchedule(it) => {
+            ("schedule", it.name.as_str(), if it.create { "create" } else { "update" })
+        }
+        Command::ChangeSchedule(it) => {
+            let change = match it.change.as_ref()? {
+                Change::Pause(_) => "pause",
+                Change::Resume(_) => "resume",
+                Change::Delete(_) => "delete",
+                Change::Trigger(_) => "trigger",
+            };
+            ("schedule", it.name.as_str(), change)
+        }
         Command::ReleaseLock(it) => ("unlock", it.entity.as_str(), ""),
         Command::StopEntity(it) => ("stop-entity", it.entity.as_str(), ""),
         Command::ResumeEntity(it) => ("resume-entity", it.entity.as_str(), ""),
@@ -289,6 +296,16 @@ pub(in crate::backup) fn client_request(
     };
     let [kind, id, name] = [kind, id, name].map(str::to_owned);
     Some(LostRequest { position: format!("{partition}.{index}"), at: show_time(at), kind, id, name })
+}
+
+fn describe_write(write: &Operation) -> String {
+    let Operation { collection, key, .. } = write;
+    match (write.kind() == Kind::Queue, write.verb() == Verb::Put) {
+        (false, true) => format!("put {collection}/{key}"),
+        (false, false) => format!("remove {collection}/{key}"),
+        (true, true) => format!("enqueue {collection}"),
+        (true, false) => format!("dequeue {collection}"),
+    }
 }
 
 /// Kind, id and name of a command that can be replayed.
