@@ -1,7 +1,7 @@
 //! Plans and restores from a long archive in a slow object store, compared with a directory.
 
 mod aging;
-mod slow_store;
+pub(crate) mod slow_store;
 
 use std::time::{Duration, Instant};
 
@@ -76,7 +76,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn start(settings: Vec<(String, String)>) -> Result<Server> {
+pub(crate) fn start(settings: Vec<(String, String)>) -> Result<Server> {
     Server::start_program(binary()?, fresh_directory(), vec!["dev".to_owned()], settings)
 }
 
