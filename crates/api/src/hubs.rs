@@ -69,7 +69,7 @@ pub struct Hub {
     /// Deletion time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deleted_at: Option<String>,
-    /// A deleted hub can be undeleted at least until this time.
+    /// A deleted hub can be undeleted at least until this time, except an earlier retired copy of a linked hub.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_until: Option<String>,
     /// Holder of the app lease. Absent if the catalog does not respond in time.

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Hub;
 use crate::client::operations;
+use crate::{Hub, HubLink};
 
 operations! {
     /// Returns the status of the responding node.
@@ -49,6 +49,9 @@ pub struct NodeStatus {
     pub degraded: Vec<Degraded>,
     /// All task hubs.
     pub hubs: Vec<Hub>,
+    /// The cluster's links. A standby has no entry in `hubs`. Absent if the catalog does not respond in time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<HubLink>,
 }
 
 /// The impact of a warning.

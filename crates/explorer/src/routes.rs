@@ -102,7 +102,7 @@ async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "instances" | "entities" | "collections" | "schedules" | "workers" | "sites" | "backups"
             if ctx.session.hubs.is_empty() && ctx.session.serving =>
         {
-            Page::live("Get started", pages::overview::no_hubs(ctx))
+            pages::overview::without_hubs(ctx).await
         }
         "" => pages::overview::page(ctx).await,
         "instances" => pages::instances::page(ctx).await,

@@ -105,6 +105,16 @@ impl NodeApi {
         Box::pin(self.assemble_status())
     }
 
+    /// The status with the cluster's links, which take requests to their stores.
+    pub(crate) async fn status_with_links(&self) -> NodeStatus {
+        let links = async {
+            let described = self.backup().ok()?.links_within(SOON);
+            tokio::time::timeout(SOON * 2, described).await.ok()?.ok()
+        };
+        let (status, links) = tokio::join!(biased; self.status(), fail_fast::around(Duration::ZERO, links));
+        NodeStatus { links: links.unwrap_or_default(), ..status }
+    }
+
     async fn assemble_status(&self) -> NodeStatus {
         self.set_gauges();
         let recoveries = OptionFuture::from(self.node().ok().map(|node| findings::recovery_warnings(node)));
@@ -140,6 +150,7 @@ impl NodeApi {
             notices: Vec::from_iter(without_backup(&hubs)),
             warnings,
             hubs,
+            links: Vec::new(),
         };
         status.notices.extend(operations::hosting::isolation_notice(&self.config));
         if let Some(node) = self.node.get() {

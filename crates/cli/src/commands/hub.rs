@@ -8,10 +8,12 @@ use serde_json::json;
 
 use crate::args::{Global, choice};
 use crate::client::Client;
+use crate::commands::backup::is_table;
 use crate::commands::consent::Consent;
 use crate::commands::instance::local::{Local, hint_age};
 use crate::commands::lease::party;
 use crate::commands::limit::Limit;
+use crate::commands::link::status::{LINK, hint_problems};
 use crate::commands::restore::RestoreHubs;
 use crate::commands::restore::freeze::{Freeze, Thaw};
 use crate::failed::{Exit, Failed};
@@ -290,11 +292,7 @@ impl Hub {
                 let list = client.send(api::list_hubs()).await?;
                 output::show_list(&list, "hubs", &list.hubs, COLUMNS, global)
             }
-            Self::Show { name, local } => {
-                let hub = client.send(local.apply(api::show_hub(&name))).await?;
-                hint_age(hub.as_of.as_ref(), global);
-                output::show(&hub, COLUMNS, global)
-            }
+            Self::Show { name, local } => show(&client, &name, local, global).await,
             Self::Create(create) => {
                 let hub = client.send(api::create_hub(&create.body())).await?;
                 for it in &hub.warnings {
@@ -336,6 +334,32 @@ impl Hub {
             }
         }
     }
+}
+
+/// Prints a hub and its link. A standby has only the link.
+async fn show(client: &Client, name: &str, local: Local, global: &Global) -> Result<Exit, Failed> {
+    let hub = client.send(local.apply(api::show_hub(name))).await;
+    // A local read must not wait for the catalog.
+    let asks = hub.as_ref().map_or_else(|it| it.is(&codes::HUB_NOT_FOUND), |it| it.as_of.is_none());
+    let link = if asks { client.send(api::show_link(name)).await.ok() } else { None };
+    let Some(mut link) = link else {
+        let hub = hub?;
+        hint_age(hub.as_of.as_ref(), global);
+        return output::show(&hub, COLUMNS, global);
+    };
+    if let Ok(mut hub) = hub {
+        hub.json["link"] = link.json.clone();
+        output::show(&hub, COLUMNS, global)?;
+        if !is_table(global) {
+            return Ok(Exit::Done);
+        }
+        output::print("\n")?;
+    } else {
+        link.json = json!({ "schema": api::SCHEMA, "name": name, "state": "standby", "link": link.json });
+    }
+    output::show(&link, LINK, global)?;
+    hint_problems(&link, global);
+    Ok(Exit::Done)
 }
 
 /// Fails instead of prompting, because a prompt would hang scripts.

@@ -5,6 +5,7 @@
 use clap::Args;
 
 use super::hub;
+use super::link::status::LINK;
 use crate::args::{Form, Global};
 use crate::client::Client;
 use crate::endpoints::marked;
@@ -26,7 +27,12 @@ impl Status {
 fn text(status: &Document<api::NodeStatus>, style: &FormatOptions) -> String {
     let list = output::format_list(&status.json, &status.items("hubs", &status.hubs), hub::COLUMNS, style);
     match style.form {
-        Form::Table | Form::Wide => format!("{}\n{list}", head(status, style)),
+        Form::Table | Form::Wide if status.links.is_empty() => format!("{}\n{list}", head(status, style)),
+        Form::Table | Form::Wide => {
+            let links = output::format_list(&status.json, &status.items("links", &status.links), LINK, style);
+            let hubs = if status.hubs.is_empty() { String::new() } else { list + "\n" };
+            format!("{}\n{hubs}{links}", head(status, style))
+        }
         Form::Jsonl => format!("{}\n", status.json),
         Form::Json | Form::Ids => list,
     }

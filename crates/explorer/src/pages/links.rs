@@ -1,11 +1,13 @@
 //! Links to other clusters: owner and lag, the failover plan, and receipts.
 
 use api::{HubLink, LinkReceipt, LinkRole, LinkState, TransferKind};
+use futures_util::future::join_all;
 use maud::{Markup, html};
 
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
+use crate::params::url;
 use crate::shell::CommandLine;
 use crate::view::format::{bytes, exact, millis, number, or, relative};
 use crate::view::{self, Page, Tone, fact};
@@ -14,7 +16,7 @@ use crate::view::{self, Page, Tone, fact};
 const LOST_SHOWN: usize = 500;
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Page {
-    let body = match ctx.api.call(api::list_links()).await {
+    let body = match visible(ctx).await {
         Err(problem) => view::problem(&problem),
         Ok(list) if list.links.is_empty() && list.warnings.is_empty() => view::empty(
             "No linked task hubs",
@@ -26,6 +28,36 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         },
     };
     Page { buttons: actions::button(ctx, "link create", ""), ..Page::live("Links", body) }
+}
+
+/// A card with one row for each link, or nothing.
+pub(crate) fn panel(links: &[HubLink]) -> Markup {
+    let rows = html! {
+        @for link in links { tr {
+            td { a href=(url("links", &[("hub", &link.hub)])) { strong { (link.hub) } } }
+            td { @if link.role == LinkRole::Standby { "Standby" } @else { "Owner" } }
+            td { (state(link)) }
+            td { (or(&link.owner_address, "Unknown")) }
+            td { (known(link.lag_ms.map(millis))) }
+        } }
+    };
+    let table = view::table(&["Hub", "This cluster", "State", "Owner", "Lag"], &rows);
+    html! { @if !links.is_empty() { (view::card("Linked task hubs", &table)) } }
+}
+
+/// The links that the user's credential may see.
+pub(crate) async fn visible(ctx: &Context<'_>) -> Result<api::LinkList> {
+    let Some(credential) = ctx.session.credential.as_ref().filter(|it| !it.hubs.is_empty()) else {
+        return ctx.api.call(api::list_links()).await;
+    };
+    let mut list = api::LinkList::default();
+    for link in join_all(credential.hubs.iter().map(|hub| ctx.api.call(api::show_link(hub)))).await {
+        match link {
+            Err(problem) if problem.status < 500 => {}
+            link => list.links.push(link?),
+        }
+    }
+    Ok(list)
 }
 
 fn state(link: &HubLink) -> Markup {

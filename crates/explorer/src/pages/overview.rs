@@ -7,7 +7,7 @@ use api::{
 use futures_util::future::join_all;
 use maud::{Markup, html};
 
-use super::{backups, exposure, sites, topology};
+use super::{backups, exposure, links, sites, topology};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -38,6 +38,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         view::count(hubs.as_ref().and_then(|hubs| hubs.iter().map(|hub| instances(hub, statuses)).sum()))
     };
     let hubs = hubs.as_deref().or(status.as_ref().ok().map(|it| it.hubs.as_slice())).unwrap_or_default();
+    let linked = status.as_ref().map_or(&[][..], |it| &it.links[..]);
     let nodes = nodes.ok().map(|it| it.nodes);
     let body = html! {
         div.stats {
@@ -47,7 +48,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
             (view::stat("Failed", &total(&[Status::Failed]), "retained"))
         }
         (view::card("Health", &health_panel(ctx, &status, &health)))
-        (view::card("Task hubs", &hub_table(ctx, &names, hubs, &rates, backup.as_ref())))
+        @if !names.is_empty() || linked.is_empty() {
+            (view::card("Task hubs", &hub_table(ctx, &names, hubs, &rates, backup.as_ref())))
+        }
+        (links::panel(linked))
         (view::card("If it failed now", &match &plan {
             Ok(plan) => exposure::Exposure {
                 plan, hubs, nodes: nodes.as_deref().unwrap_or_default(), backup: backup.as_ref(),
@@ -65,7 +69,8 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
 
 /// The overview for a credential that is limited to some hubs.
 async fn scoped(ctx: &Context<'_>, names: &[&String], rates: &[Option<InstanceCount>]) -> Page {
-    let (hubs, backups) = tokio::join!(
+    let (linked, hubs, backups) = tokio::join!(
+        links::visible(ctx),
         join_all(names.iter().map(|hub| ctx.api.call(api::show_hub(hub)))),
         join_all(names.iter().map(|hub| ctx.api.call(api::hub_backup_status(hub))))
     );
@@ -76,6 +81,7 @@ async fn scoped(ctx: &Context<'_>, names: &[&String], rates: &[Option<InstanceCo
     };
     let body = html! {
         (view::card("Task hubs", &hub_table(ctx, names, &hubs, rates, Some(&backup))))
+        (links::panel(&linked.unwrap_or_default().links))
         p.muted { "Cluster health needs a credential for all task hubs." }
     };
     Page::live("Overview", body)
@@ -145,7 +151,19 @@ fn warnings_by_advice(warnings: &[api::Warning]) -> Markup {
     }
 }
 
-pub(crate) fn no_hubs(ctx: &Context<'_>) -> Markup {
+/// Stands in for a hub's page in a cluster that owns none.
+pub(crate) async fn without_hubs(ctx: &Context<'_>) -> Page {
+    let linked = links::visible(ctx).await.unwrap_or_default().links;
+    if linked.is_empty() {
+        return Page::live("Get started", no_hubs(ctx));
+    }
+    Page::live(
+        "Standby",
+        html! { (links::panel(&linked)) p.muted { "The owner's explorer shows a task hub's contents." } },
+    )
+}
+
+fn no_hubs(ctx: &Context<'_>) -> Markup {
     html! {
         div.empty {
             strong { "No task hubs to show" }

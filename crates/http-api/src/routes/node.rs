@@ -120,7 +120,7 @@ fn set_instances(app: &App, status: &NodeStatus) {
 )]
 async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(app.api.status().await))
+    Ok(JsonBody(app.api.status_with_links().await))
 }
 
 /// Returns this OpenAPI document.

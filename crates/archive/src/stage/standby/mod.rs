@@ -230,7 +230,8 @@ impl Standby {
             self.heard = (owner.at.into(), now);
         }
         let polls_all = is_final || is_silent || self.stuck.is_some();
-        let outcome = self.replay(upstream, is_final, &|tail| polls_all || tail.is_behind(owner)).await;
+        let is_polled = |tail: &Tail| polls_all || tail.next_segment.is_none() || tail.is_behind(owner);
+        let outcome = self.replay(upstream, is_final, &is_polled).await;
         self.tails.iter_mut().for_each(|tail| tail.confirm(owner));
         if self.checkpoint.1 == 0 && has_passed(self.checkpoint.0, now, CHECKPOINT_EVERY) {
             self.checkpoint = (now, self.tails.len());

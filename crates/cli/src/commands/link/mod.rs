@@ -1,7 +1,7 @@
 //! `outlast link`: a warm standby of a task hub in another cluster.
 
 mod delete;
-mod status;
+pub(super) mod status;
 mod takeover;
 
 use std::time::{Duration, Instant};

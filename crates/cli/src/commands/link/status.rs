@@ -8,7 +8,7 @@ use crate::commands::backup::is_table;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, wide};
 
-const LINK: &[Column<HubLink>] = &[
+pub(in crate::commands) const LINK: &[Column<HubLink>] = &[
     column("HUB", |it, _| cell::plain(&it.hub)),
     column("ROLE", |it, _| cell::plain(&it.role)),
     column("STATE", |it, _| cell::plain(&it.state)),
@@ -65,7 +65,7 @@ pub(super) async fn run(client: &Client, hub: Option<String>, global: &Global) -
     Ok(Exit::Done)
 }
 
-fn hint_problems(link: &HubLink, global: &Global) {
+pub(in crate::commands) fn hint_problems(link: &HubLink, global: &Global) {
     let hub = &link.hub;
     if let Some(api::Warning { code, detail, next }) = &link.problem {
         global.hint(&format!("{hub}: {code}: {}\n  next: {next}", cell::plain(detail)));

@@ -73,6 +73,11 @@ impl Switchover {
         }
         let started = match client.send(api::switch_over(&name, &request)).await {
             Err(failed) if failed.is(&codes::LINK_NOT_READY) => {
+                // A first copy is worth waiting for, but not one that has stopped following.
+                let link = client.send(api::show_link(&name)).await?;
+                if link.state == api::LinkState::Syncing && link.lag_ms.is_some() && link.problem.is_some() {
+                    return Err(failed);
+                }
                 until_ready(client, &name, global).await?;
                 client.send(api::switch_over(&name, &request)).await?
             }

@@ -20,6 +20,7 @@ use crate::backup::report::{millis, progress, recorded, warning};
 const STORE_WAIT: Duration = Duration::from_secs(2);
 /// A cluster whose last heartbeat is older has missed one.
 const OVERDUE: Duration = Heartbeat::IDLE_EVERY.saturating_add(Duration::from_secs(2));
+const REPLACED: &str = "the owner has started a new archive, from which the standby is building a new copy";
 const RECEIPT_WAIT: Duration = Duration::from_secs(20);
 
 pub(super) fn partitions(cut: &StandbyCut) -> Vec<LinkPartition> {
@@ -86,9 +87,14 @@ struct StandbyView {
 impl BackupService {
     /// Every link of this cluster.
     pub fn list_links(&self) -> BoxFuture<'_, Result<Vec<HubLink>, OperationError>> {
+        self.links_within(STORE_WAIT)
+    }
+
+    /// Every link, without what the store and the standby's nodes do not answer within `wait`.
+    pub fn links_within(&self, wait: Duration) -> BoxFuture<'_, Result<Vec<HubLink>, OperationError>> {
         Box::pin(async move {
             let rows = self.node.catalog().backups().await?.links;
-            let described: Vec<_> = rows.iter().map(|row| Box::pin(self.show_link(&row.hub))).collect();
+            let described: Vec<_> = rows.iter().map(|row| self.link_within(&row.hub, wait)).collect();
             let mut links = join_all(described).await;
             links.retain(|link| !link.as_ref().is_err_and(|error| error.code() == &codes::LINK_NOT_FOUND));
             links.into_iter().collect()
@@ -97,19 +103,31 @@ impl BackupService {
 
     /// A link's state, and what a failover would lose now.
     pub fn show_link<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<HubLink, OperationError>> {
-        Box::pin(async move { Ok(Box::pin(self.describe_link(&self.link(hub).await?)).await) })
+        self.link_within(hub, STORE_WAIT)
+    }
+
+    fn link_within<'a>(
+        &'a self,
+        hub: &'a str,
+        wait: Duration,
+    ) -> BoxFuture<'a, Result<HubLink, OperationError>> {
+        Box::pin(async move { Ok(Box::pin(self.describe_within(&self.link(hub).await?, wait)).await) })
     }
 
     pub(super) async fn link_heartbeat(&self, link: &Link, cluster: &str) -> Option<Heartbeat> {
+        self.heartbeat_within(link, cluster, STORE_WAIT).await
+    }
+
+    async fn heartbeat_within(&self, link: &Link, cluster: &str, wait: Duration) -> Option<Heartbeat> {
         let store = self.link_store(&link.row).ok()?;
-        tokio::time::timeout(STORE_WAIT, store.heartbeat(cluster)).await.ok()?.ok()?
+        tokio::time::timeout(wait, store.heartbeat(cluster)).await.ok()?.ok()?
     }
 
     /// On the standby by asking its nodes, and on the owner by the standby's heartbeat.
-    async fn standby_view(&self, link: &Link) -> StandbyView {
+    async fn standby_view(&self, link: &Link, wait: Duration) -> StandbyView {
         let Link { row, record, .. } = link;
         if link.view.is_some() {
-            let beat = self.link_heartbeat(link, &record.standby.cluster).await;
+            let beat = self.heartbeat_within(link, &record.standby.cluster, wait).await;
             let seen = beat.as_ref().map(|it| it.at.into());
             let beat = beat.filter(|it| it.archive == record.archive && record.founding().is_none());
             let Heartbeat { through, indexes, problem, .. } = beat.unwrap_or_default();
@@ -118,7 +136,7 @@ impl BackupService {
             let (is_following, through) = (through.is_some(), through.map(Into::into));
             return StandbyView { through, indexes, is_following, problem, download: None, seen };
         }
-        let reports = self.call_stagers(row, record, Task::Status(())).await;
+        let reports = self.call_stagers_within(row, record, Task::Status(()), wait).await;
         let (cut, mut errors) = (best_cut(&reports), reports.values().filter_map(|it| recorded(&it.error)));
         let held = cut.clone().or_else(|| Some(best_copy(&reports)?.1));
         StandbyView {
@@ -132,16 +150,23 @@ impl BackupService {
     }
 
     pub(super) async fn describe_link(&self, link: &Link) -> HubLink {
+        self.describe_within(link, STORE_WAIT).await
+    }
+
+    async fn describe_within(&self, link: &Link, wait: Duration) -> HubLink {
         let Link { row, record, .. } = link;
-        let (owner, standby) =
-            tokio::join!(biased; self.link_heartbeat(link, &record.owner.cluster), self.standby_view(link));
+        let (owner, standby) = tokio::join!(biased;
+            self.heartbeat_within(link, &record.owner.cluster, wait),
+            self.standby_view(link, wait)
+        );
         let StandbyView { mut through, indexes, is_following, problem, download, seen } = standby;
         let (now, limit) = (self.now(), self.node.config().link.lag_warning);
         let peer_seen = if link.is_owner() { seen } else { owner.as_ref().map(|it| it.at.into()) };
         // The record names a new archive only once that is restorable.
         let written =
             link.view.as_ref().map(|it| &it.backup.archive).or(owner.as_ref().map(|it| &it.archive));
-        let is_current = is_following && written.is_none_or(|archive| *archive == record.archive);
+        let is_replaced =
+            through.is_some() && (indexes.is_empty() || written.is_some_and(|it| *it != record.archive));
         let owner = owner.filter(|it| it.archive == record.archive && !indexes.is_empty());
         if let Some(owner) = owner.as_ref().filter(|_| seen.is_none_or(|at| now.since(at) <= OVERDUE)) {
             through =
@@ -159,12 +184,14 @@ impl BackupService {
             silent.map(|at| format!("the other cluster has sent no heartbeat since {}", show_time(at)));
         let late =
             lag.filter(|lag| *lag > limit).map(|lag| format!("the standby is {}s behind", lag.as_secs()));
+        let state = state(link, is_following && !is_replaced && lag.is_some_and(|lag| lag <= limit));
+        let replaced = (is_replaced && state == LinkState::Syncing).then(|| REPLACED.to_owned());
         HubLink {
             schema: SCHEMA,
             hub: row.hub.clone(),
             url: row.url.clone(),
             role: if link.is_owner() { LinkRole::Owner } else { LinkRole::Standby },
-            state: state(link, is_current && lag.is_some_and(|lag| lag <= limit)),
+            state,
             record: record.number,
             owner_address: record.owner.address.clone(),
             standby_address: record.standby.address.clone(),
@@ -174,7 +201,8 @@ impl BackupService {
             entries_behind: behind,
             peer_seen_at: peer_seen.map(show_time),
             progress: download.map(|transferred| progress(transferred, Duration::ZERO)),
-            problem: problem.or(silent.or(late).map(|cause| warning(&codes::LINK_DEGRADED, cause))),
+            problem: problem
+                .or(silent.or(replaced).or(late).map(|cause| warning(&codes::LINK_DEGRADED, cause))),
             warnings: link.fences.iter().map(fences::describe).collect(),
             aborted: Some(record.request.aborted.clone()).filter(|why| !why.is_empty()),
             receipts: record.transfers.iter().map(|transfer| summary(&row.hub, transfer)).collect(),

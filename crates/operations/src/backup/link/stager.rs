@@ -197,6 +197,16 @@ impl BackupService {
         task: Task,
     ) -> BTreeMap<u64, Report> {
         let wait = if task == Task::Status(()) { STATUS_WAIT } else { TASK_WAIT };
+        self.call_stagers_within(row, record, task, wait).await
+    }
+
+    pub(super) async fn call_stagers_within(
+        &self,
+        row: &LinkRow,
+        record: &Record,
+        task: Task,
+        wait: Duration,
+    ) -> BTreeMap<u64, Report> {
         let call = Call {
             hub: row.hub.clone(),
             url: row.url.clone(),
@@ -286,7 +296,10 @@ impl BackupService {
         };
         let follow = async {
             let upstream = self.upstream(tables, call).await?;
-            Ok::<(), OperationError>(tables.standby.advance(&upstream, is_final, self.now(), &meter).await?)
+            let outcome = tables.standby.advance(&upstream, is_final, self.now(), &meter).await;
+            // The standby's heartbeat reports what stops it, so a lost report costs nothing.
+            drop(archive::damage::report(&upstream.archive).await);
+            outcome.map_err(OperationError::from)
         };
         let outcome = tokio::select! {
             biased;
@@ -435,6 +448,5 @@ fn held_descriptor(standby: &Standby, call: &Call) -> Option<Descriptor> {
 }
 
 fn archive_of(TableSet { descriptor, .. }: &TableSet, bucket: Bucket) -> Archive {
-    let (lineage, partitions) = (descriptor.lineage, descriptor.hub.partitions);
-    Archive { bucket, id: descriptor.archive.clone(), lineage, partitions }
+    Archive::new(bucket, descriptor.archive.clone(), descriptor.lineage, descriptor.hub.partitions)
 }

@@ -170,3 +170,49 @@ fn an_owner_serves_only_while_it_can_confirm_its_ownership() {
     start(&east, "orders", "third");
     assert_eq!(instances(&east, "orders"), ["first", "second", "third"]);
 }
+
+#[test]
+fn a_standby_at_a_gap_keeps_its_copy_and_resynchronises_and_retired_copies_are_pruned() {
+    let store = SharedStore::new();
+    let (east, mut west) =
+        (Server::start_with(&store.0.join("east"), EAST), Server::start(&store.0.join("west")));
+    store.link(&east, &west);
+    let shown = run(&west, "hub show orders");
+    assert!(shown["state"] == "standby" && shown["link"]["owner_address"] == "east.example:4001", "{shown}");
+    west.poll_json(&["status"], |it| {
+        it["links"][0]["role"] == "standby" && it["links"][0]["lag_ms"].is_u64()
+    });
+    for page in ["/ui/", "/ui/instances"] {
+        until_it_is(
+            || west.get(page),
+            |html| html.contains("Linked task hubs") && html.contains("east.example"),
+        );
+    }
+
+    // The owner has no reason to read this segment again, and is stopped so that it cannot help yet.
+    west.signal("KILL");
+    start(&east, "orders", "first");
+    create(&east, "orders");
+    let mut segments = objects(&store.0.join("up/store"), "log");
+    segments.retain(|path| path.file_name().is_some_and(|name| name.len() == 20));
+    create(&east, "orders");
+    east.signal("STOP");
+    replace_file(segments.last().expect("a segment"), "damaged");
+    west.kill_and_restart();
+    west.poll_json(&words("link status orders"), |link| {
+        assert_ne!(link["state"], "ready");
+        link["problem"]["code"] == "OL-6006" && link["complete_through"].is_string()
+    });
+    refused(&west, "link switchover orders", "is corrupt");
+    east.signal("CONT");
+    for standby in [&west, &east, &west] {
+        switch_over(standby);
+    }
+    assert_eq!(instances(&west, "orders"), ["first"]);
+    let held = run(&west, "--hub orders singleton acquire nightly --holder a --for 30");
+    assert_eq!(held["number_text"], held["number"].to_string());
+    wait_until_ready(&east, "standby");
+    east.poll_json(&words("hub list"), |list| {
+        field(&list["hubs"], "name").iter().filter(|name| name.starts_with("orders-retired-")).count() == 1
+    });
+}
