@@ -386,7 +386,7 @@ impl Route {
         mut unknown: bool,
     ) -> Result<A::Response, Unavailable> {
         let held_until = attempt.held_until;
-        let attempt = self.poll_json(attempt, &mut unknown);
+        let attempt = self.retry_until_reply(attempt, &mut unknown);
         match tokio::time::timeout_at(held_until, attempt).await.unwrap_or(Err(Unavailable::NotLeading)) {
             // The last leader has changed nothing, but one before it may have.
             Err(_) if unknown => Err(A::LOST),
@@ -439,7 +439,7 @@ impl Route {
     }
 
     /// Retries until there is a reply. `unknown` is set while an attempt may have been applied.
-    async fn poll_json<A: PartitionRequest>(
+    async fn retry_until_reply<A: PartitionRequest>(
         &self,
         mut attempt: InFlightRequest<'_, A>,
         unknown: &mut bool,
