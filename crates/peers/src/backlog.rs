@@ -178,7 +178,7 @@ mod tests {
         let backlog = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
         backlog.connected(NodeId(2));
         let sent = (0..).take(2 * KEPT_MAX).position(|worker| {
-            backlog.send(NodeId(2), Kind::WorkerGone(WorkerGone { worker }));
+            backlog.send(NodeId(2), Kind::WorkerGone(WorkerGone { worker, keeps_work: false }));
             narrow.1.load(Ordering::Relaxed)
         });
         assert_eq!(sent, Some(KEPT_MAX));
@@ -188,7 +188,7 @@ mod tests {
     fn frames_that_do_not_fit_are_sent_later_in_order() {
         let narrow = Arc::new(Narrow::default());
         let backlog = SendBacklog::new(Links::new(Arc::<Narrow>::clone(&narrow)));
-        let gone = |worker| Kind::WorkerGone(WorkerGone { worker });
+        let gone = |worker| Kind::WorkerGone(WorkerGone { worker, keeps_work: false });
         let node = NodeId(2);
         narrow.set_capacity(1);
         backlog.send(node, gone(0));

@@ -534,7 +534,7 @@ impl FrameHandler for Gateway {
             Some(Kind::Call(call)) => self.called(from, &call),
             Some(Kind::NodeCall(call)) => self.accept_node_call(from, call),
             Some(Kind::CallReply(outcome)) => self.asking.reply(from, outcome),
-            Some(Kind::WorkerGone(gone)) => self.registry.far_gone(from, gone.worker),
+            Some(Kind::WorkerGone(gone)) => self.registry.far_gone(from, &gone),
             Some(Kind::Work(work)) => self.registry.work(from, work, |hub| self.hub(hub), &self.post),
             Some(Kind::Worker(worker)) => {
                 self.with_hub(worker.hub, |hub| self.registry.far_worker(from, hub, worker, &self.post));

@@ -32,6 +32,9 @@ use super::served_hub::ServedHub;
 
 /// Retry delay for an item that found the session's queue full.
 const QUEUE_FULL_DELAY: Duration = Duration::from_millis(20);
+/// A peer may learn that this node's leadership is ending before the local replica has stepped down. Until then the
+/// replica would redeliver what the peer's workers are running.
+const STEP_DOWN_WAIT: Duration = Duration::from_secs(20);
 /// Maximum workers per hub, as on the node that they connect to.
 const WORKERS_MAX: usize = 10_000;
 
@@ -91,7 +94,7 @@ impl LocalWorker {
         for node in gone {
             self.announced.remove(&node);
             dropped.extend(self.gate.gone(node));
-            backlog.send(node, Kind::WorkerGone(WorkerGone { worker: self.worker.worker }));
+            backlog.send(node, Kind::WorkerGone(WorkerGone { worker: self.worker.worker, keeps_work: true }));
         }
         let share = share(self.slots, leaders.nodes.len() + usize::from(leaders.here));
         if leaders.here {
@@ -253,9 +256,16 @@ impl WorkerRegistry {
     }
 
     /// Removes a remote worker.
-    pub(super) fn far_gone(&self, from: NodeId, worker: u64) {
-        self.far().remove(&(from, worker));
-        self.takeovers.worker_gone(from, worker);
+    pub(super) fn far_gone(&self, from: NodeId, gone: &WorkerGone) {
+        let remote = self.far().remove(&(from, gone.worker));
+        let inherited = self.takeovers.remove_worker(from, gone.worker);
+        if gone.keeps_work {
+            remote.iter().for_each(|remote| remote.slots.detach());
+            tokio::spawn(async move {
+                tokio::time::sleep(STEP_DOWN_WAIT).await;
+                drop((remote, inherited));
+            });
+        }
     }
 }
 
@@ -502,9 +512,9 @@ impl Drop for Mirror {
         let registry = self.gateway.registry();
         let near = registry.near().remove(&self.number);
         registry.holders().retain(|_, (gate, _)| !Arc::ptr_eq(gate, &self.gate));
-        registry.takeovers.worker_gone(self.gateway.me(), self.number);
+        drop(registry.takeovers.remove_worker(self.gateway.me(), self.number));
         for node in near.iter().flat_map(|near| near.announced.keys()) {
-            self.gateway.send(*node, Kind::WorkerGone(WorkerGone { worker: self.number }));
+            self.gateway.send(*node, Kind::WorkerGone(WorkerGone { worker: self.number, keeps_work: false }));
         }
     }
 }
@@ -544,11 +554,33 @@ mod tests {
                 Some(Kind::Worker(worker)) => {
                     format!("{to}: {} {} {}", worker.turns, worker.activities, worker.batches)
                 }
-                Some(Kind::WorkerGone(_)) => format!("{to}: gone"),
+                Some(Kind::WorkerGone(gone)) if gone.keeps_work => format!("{to}: gone"),
                 other => panic!("{other:?} is not about workers"),
             };
             self.0.lock().expect("no panic").push(message);
             true
+        }
+    }
+
+    fn dispatch() -> Dispatch {
+        let key = TokenKey { id: 1, secret: [1; 32] };
+        Dispatch::new(HubId(1), key, dispatch::Options::default(), Box::new(NoClaims), Measure::unseen())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outgoing_leader_leaves_work_with_a_live_worker_until_it_has_stepped_down() {
+        let (dispatch, registry, key) = (dispatch(), WorkerRegistry::default(), (NodeId(2), 7));
+        for (keeps_work, wait) in [(true, STEP_DOWN_WAIT), (false, Duration::ZERO)] {
+            let stream = dispatch.connect_far(Worker::of_all(PerKind::default(), ""), key.0);
+            let slots = stream.slots();
+            let task = tokio::spawn(pump(stream, Arc::new(SendBacklog::new(Links::none())), key));
+            let announced = frame::Worker::default();
+            registry.far().insert(key, RemoteWorker { announced, slots, pump: task.abort_handle() });
+            let began = tokio::time::Instant::now();
+            registry.far_gone(key.0, &WorkerGone { worker: key.1, keeps_work });
+            // Its work is redelivered when the task drops the stream.
+            assert!(task.await.is_err_and(|it| it.is_cancelled()));
+            assert_eq!(began.elapsed().as_secs(), wait.as_secs());
         }
     }
 
@@ -558,9 +590,7 @@ mod tests {
         let backlog = SendBacklog::new(Links::new(Arc::<RecordedAnnouncements>::clone(&recorded)));
         let me = NodeId(1);
         [2, 3].into_iter().for_each(|node| backlog.connected(NodeId(node)));
-        let key = TokenKey { id: 1, secret: [1; 32] };
-        let dispatch =
-            Dispatch::new(HubId(1), key, dispatch::Options::default(), Box::new(NoClaims), Measure::unseen());
+        let dispatch = dispatch();
         let slots = PerKind { turns: 10, activities: 3, batches: 1 };
         let here = dispatch.connect(Worker::of_all(slots, ""));
         let slots = PerKind { turns: 10, activities: 3, batches: 1 };

@@ -30,8 +30,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Takeovers {
-    pub(super) fn worker_gone(&self, node: NodeId, worker: u64) {
-        lock(&self.inherited).retain(|key, _| (key.0, key.1) != (node, worker));
+    /// Takes a worker's reported work. Dropping it redelivers it.
+    pub(super) fn remove_worker(&self, node: NodeId, worker: u64) -> Vec<WorkerStream> {
+        let mut inherited = lock(&self.inherited);
+        let of_worker = inherited.range((node, worker, 0)..=(node, worker, u32::MAX));
+        let keys: Vec<Reporter> = of_worker.map(|(key, _)| *key).collect();
+        keys.iter().filter_map(|key| Some(inherited.remove(key)?.0)).collect()
     }
 
     /// Handles a lost session. Returns whether the node failed, and so may have lost other nodes' workers' results.

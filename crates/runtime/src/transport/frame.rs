@@ -311,6 +311,9 @@ pub struct QueueAdvanced {
 pub struct WorkerGone {
     #[prost(uint64, tag = "1")]
     pub worker: u64,
+    /// The worker is still connected, but its node no longer regards the recipient as a leader.
+    #[prost(bool, tag = "2")]
+    pub keeps_work: bool,
 }
 
 /// A work item, as it goes to the worker.

@@ -203,9 +203,11 @@ impl Attachment {
         let node = &self.shared.node;
         let is_supported =
             !node.is_one_of_several() || node.gateway().agreed().cluster_version() >= RETENTION_SINCE;
+        // In a cluster, an item stops counting before its result has reached the leader.
+        let may_have_work = node.is_one_of_several() || self.items.running() > 0;
         if is_supported
             && !self.terms.wait_max(signs).is_zero()
-            && self.items.running() > 0
+            && may_have_work
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             self.items.detach();

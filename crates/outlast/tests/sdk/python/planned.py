@@ -80,7 +80,7 @@ class Shop:
     def __init__(self):
         Path(DIRECTORY).mkdir()
         RUNS.touch()
-        self.client = TaskHubGrpcClient(host_address=ADDRESSES[0])
+        self.client = TaskHubGrpcClient(host_address=ADDRESSES[0], log_handler=logging.NullHandler())
         self.workers, self.stopping, self.small, self.large = {}, [], [], []
         self.closing = threading.Event()
         self.load = ThreadPoolExecutor().submit(self.order_steadily)
