@@ -343,7 +343,11 @@ impl FrameHandler for PeerHandler {
             Some(Kind::Begins(begun)) => self.leasing.begins(from, begun),
             Some(Kind::Began(begun)) => self.leasing.began(from, begun),
             Some(Kind::Leaving(_)) => {
-                self.lock().left.insert(from);
+                let mut state = self.lock();
+                state.left.insert(from);
+                // The node will forget its pins, and would hand back every leadership that they send to it.
+                state.held.retain(|_, (pin, _)| pin.node != from.0);
+                drop(state);
                 self.leases_moved.notify_one();
             }
             Some(Kind::PeerStatus(reported)) => {
