@@ -19,7 +19,7 @@ const MAX_CONCURRENT_STREAMS: u16 = 3;
 const INITIAL_WINDOW_SIZE: u16 = 4;
 
 pub(super) fn is_forwarded(metadata: &MetadataMap) -> bool {
-    ["forwarded", "x-forwarded-for", "x-forwarded-proto", "via"]
+    ["forwarded", "x-forwarded-for", "x-forwarded-proto", "x-real-ip", "via", "l5d-client-id"]
         .into_iter()
         .any(|key| metadata.contains_key(key))
 }
