@@ -61,6 +61,9 @@ pub(super) async fn admit(request: Request, app: &super::App, next: Next) -> Res
         return Ok(next.run(request).await);
     };
     let method = if request.method() == http::Method::HEAD { "GET" } else { request.method().as_str() };
+    if app.authenticator.is_none() && method == "GET" {
+        return Ok(CALLER.scope(Principal::Local, next.run(request)).await);
+    }
     let need = PERMITS.iter().find(|it| (it.0, it.1) == (method, path.as_str())).map(|it| it.2);
     let audited = need.filter(|it| method != "GET" && it.is_administrative());
     let target = audited.map(|_| format!("{method} {}", request.uri().path()));
