@@ -28,7 +28,8 @@ use engine::time::Timestamp;
 use prost::Message;
 
 use crate::findings::Findings;
-use crate::objects::{Claim, Descriptor, Head, Verification};
+use crate::history::Histories;
+use crate::objects::{Claim, Descriptor, Head, RecordCopy, Verification};
 use crate::{Error, Listed, Store, frame};
 
 /// The top-level folders of a backup location.
@@ -142,7 +143,13 @@ impl Bucket {
         };
         if let Some(known) = &known {
             (descriptor.started, descriptor.hub.name) = (known.started, known.hub.name.clone());
-            descriptor.is_abandoned = known.is_abandoned;
+            descriptor.founding.clone_from(&known.founding);
+        } else {
+            let stored = Histories::load_records(self, &descriptor.hub.name).await?;
+            descriptor.founding = stored.all.iter().find_map(|it| {
+                let record = it.founding(&descriptor.archive)?.clone();
+                Some(Box::new(RecordCopy { history: it.id.clone(), record }))
+            });
         }
         if known.as_ref() == Some(&descriptor) { Ok(()) } else { self.put(&path, &descriptor).await }
     }

@@ -29,9 +29,20 @@ pub struct Descriptor {
     /// The highest lineage that a recovery has given one of the partitions; 0 if none has.
     #[prost(uint64, tag = "100")]
     pub recovered_lineage: u64,
-    /// Its hub was superseded before it began. It must not pass for the newest archive if its record is lost.
-    #[prost(bool, tag = "101")]
-    pub is_abandoned: bool,
+    /// A second copy of the archive's first history record, in case the store loses that.
+    #[prost(message, optional, boxed, tag = "102")]
+    pub founding: Option<Box<RecordCopy>>,
+}
+
+/// A history record outside its history.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct RecordCopy {
+    /// The history's id.
+    #[prost(string, tag = "1")]
+    pub history: String,
+    /// The record.
+    #[prost(message, required, tag = "2")]
+    pub record: crate::history::Record,
 }
 
 /// The definitions that a cluster restore imports.

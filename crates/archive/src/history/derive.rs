@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use engine::time::Timestamp;
 
 use super::{Cause, Histories, History, LINK_CLAIMANT, Record};
-use crate::objects::{Claim, Descriptor};
+use crate::objects::{Claim, Descriptor, RecordCopy};
 
 /// A claim and the descriptor that follows it may come from two nodes.
 const CLOCK_SKEW_SECONDS: i64 = 2;
@@ -15,7 +15,24 @@ const CLOCK_SKEW_SECONDS: i64 = 2;
 type Claims = BTreeMap<String, Claim>;
 
 impl Histories {
+    /// Puts back the lost records of which a descriptor has a copy.
+    fn restore_copies(&mut self, hub: &str) {
+        for RecordCopy { history: id, record } in
+            self.archives.values().filter_map(|it| it.1.founding.as_deref())
+        {
+            if let Some(history) = self.all.iter_mut().find(|it| it.id == *id) {
+                if let Err(at) = history.records.binary_search_by_key(&record.number, |it| it.number) {
+                    history.records.insert(at, record.clone());
+                }
+            } else {
+                let (hub, id, records) = (hub.to_owned(), id.clone(), vec![record.clone()]);
+                self.all.push(History { hub, id, records, claim: None, stored: 0 });
+            }
+        }
+    }
+
     pub(super) fn derive(&mut self, hub: &str, claims: &Claims) {
+        self.restore_copies(hub);
         let mut unrecorded: Vec<Descriptor> = self.archives.values().map(|it| it.1.clone()).collect();
         unrecorded.retain(|it| self.of_archive(&it.archive).is_none());
         unrecorded.sort_by_key(|it| Timestamp::from(it.started));
@@ -67,7 +84,7 @@ impl History {
         if self.id == next.archive || fills_hole {
             return Some(Cause::Abandoned);
         }
-        if started < head.time() || next.is_abandoned {
+        if started < head.time() {
             return self.involves(&next.cluster).then_some(Cause::Abandoned);
         }
         let is_same_cluster = head.cluster == next.cluster;

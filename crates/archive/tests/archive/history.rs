@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use archive::fork::Position;
 use archive::history::{Cause, Histories, History, Record, expiry_time};
 use archive::objects::{CatalogSnapshot, Claim, ClusterRecovery, Descriptor};
 use engine::catalog::CreateHub;
@@ -88,6 +89,42 @@ fn one_successor_wins_and_no_single_damaged_record_changes_the_owner() {
             assert!(history.claim.is_none() && wait(history.save(&store.bucket())).unwrap(), "{path}");
         }
     }
+}
+
+#[test]
+fn lost_records_come_back_exactly_from_their_descriptors() {
+    let store = released();
+    for (archive, cause, second) in
+        [("c2", Cause::Restored, 50), ("c3", Cause::Forked, 60), ("c4", Cause::Abandoned, 70)]
+    {
+        assert!(append(&store, load(&store, "a1"), archive, cause, second));
+        describe(&store, archive, 35, second);
+    }
+    let before = load(&store, "a1").records;
+    store.objects().retain(|path, _| !(path.starts_with("histories/") && path.ends_with(['5', '7'])));
+    assert_eq!(load(&store, "a1").records, before);
+}
+
+#[test]
+fn a_copy_survives_a_fork_only_if_it_lacks_nothing_but_uploads_of_copies_that_gave_way() {
+    let at = |upto, second: Option<i64>| Position { upto, next: second.map(|it| time(it).into()) };
+    let mut history = load(&released(), "a1");
+    assert!(!history.survives_fork("c1", &[Some(at(5, Some(50))), None]), "the first to notice gives way");
+    let positions = vec![at(9, Some(60)), at(5, None)];
+    let loser = Record { archive: "c2".to_owned(), parent: "c1".to_owned(), positions, ..Record::default() };
+    history.push(loser.followed_by(Cause::Abandoned, time(70)));
+    for (foreign, survives, why) in [
+        ([Some(at(5, Some(50))), None], true, "the loser's upload"),
+        ([Some(at(9, Some(60))), None], true, "its upload in flight"),
+        ([Some(at(9, Some(61))), None], false, "a later upload of the owner"),
+        ([Some(at(5, Some(50))), Some(at(5, None))], false, "an even older copy"),
+        ([None, None], false, "stale in another hub"),
+    ] {
+        assert_eq!(history.survives_fork("c1", &foreign), survives, "{why}");
+    }
+    history
+        .push(Record { archive: "c3".to_owned(), ..Record::default() }.followed_by(Cause::Forked, time(80)));
+    assert!(!history.survives_fork("c1", &[Some(at(5, Some(50))), None]), "only one survives");
 }
 
 #[test]

@@ -252,7 +252,7 @@ pub(crate) fn hub<const N: usize>() -> (Arc<MemoryStore>, [Leader; N]) {
         started: time(10).into(),
         keep_days: 7,
         recovered_lineage: 0,
-        is_abandoned: false,
+        founding: None,
     };
     wait(store.bucket().describe(descriptor)).unwrap();
     let leaders = std::array::from_fn(|partition| {

@@ -1,5 +1,6 @@
 //! Two writers of one archive: successive leaders, and forked clusters.
 
+use archive::fork::FoundSegment;
 use archive::objects::Claim;
 use archive::{Error, writer};
 
@@ -27,6 +28,17 @@ fn a_leader_continues_after_an_existing_segment_only_if_it_has_committed_the_sam
     assert_eq!(append(0..4), Ok(first));
     assert!(matches!(append(0..1), Err(Error::Unavailable(_))));
     assert_eq!(append(2..4), Err(Error::Forked(segment_path(0, 4))));
+}
+
+#[test]
+fn a_damaged_or_misplaced_object_is_no_evidence_of_another_writer() {
+    let (store, [mut leader]) = hub();
+    let entries = leader.work(20).pending.clone();
+    wait(writer::append(&leader.archive, 0, &leader.progress, leader.tail, entries)).unwrap();
+    let intact = store.objects()[&segment_path(0, 4)].clone();
+    store.objects().extend([(segment_path(0, 50), intact), (segment_path(0, 60), "garbage".into())]);
+    let newest = |upto| wait(FoundSegment::newest(&leader.archive, 0, upto)).unwrap().map(|it| it.first);
+    assert_eq!([3, 4].map(newest), [Some(4), None]);
 }
 
 #[test]

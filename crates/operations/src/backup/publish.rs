@@ -91,8 +91,7 @@ impl ObjectStores {
     /// Enters the hub's archive in its history, and then writes its descriptor.
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), OperationError> {
         // A late descriptor without a record would pass for the hub's newest archive.
-        let ownership = self.record_ownership(view, &view.backup.url, None).await?;
-        if ownership == Ownership::Undecided {
+        if self.record_ownership(view, &view.backup.url, None).await? == Ownership::Undecided {
             return Ok(());
         }
         let placements = self.node.catalog().placements(view.id).await?;
@@ -106,7 +105,7 @@ impl ObjectStores {
             started: self.node.now().into(),
             keep_days: view.backup.keep_days,
             recovered_lineage,
-            is_abandoned: ownership == Ownership::Superseded,
+            founding: None,
         };
         Ok(self.bucket(&view.backup.url)?.describe(descriptor).await?)
     }
