@@ -97,9 +97,10 @@ impl BackupService {
         let writer = |archive: &str| {
             hubs.iter().find(|it| it.backup.archive == archive).or(view.filter(|_| archive == current))
         };
-        // A hub that was replaced while the store was down may have no record.
+        // A hub that was replaced while the store was down may have no record. Nor has a takeover that never ran.
         for job in backups.restores.iter().rev().filter(|it| it.stage() == RestoreStage::Done) {
             if let Some(old) = hubs.iter().find(|it| it.id.0 == job.replaces && it.backup.is_enabled())
+                && !(job.unarchived.is_empty() && old.origin.as_ref().is_some_and(|it| it.supersedes))
                 && records.iter().all(|it| it.archive != old.backup.archive)
                 && let Some(at) =
                     records.iter().position(|it| writer(&it.archive).is_some_and(|it| it.id.0 == job.id))
