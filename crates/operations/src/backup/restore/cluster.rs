@@ -1,6 +1,7 @@
 //! Restores a whole cluster from a bucket alone. Repeating it continues with the hubs that are still missing.
 
 use archive::objects::{CatalogHub, CatalogSnapshot};
+use archive::show_time;
 use engine::catalog::backup::{Origin, RestoreJob, SetBackup};
 use engine::catalog::services::ServiceAction;
 use engine::catalog::{AdminOp, ApplyPlan, Audited, Command, SetClusterSettings};
@@ -43,7 +44,7 @@ pub struct ClusterPlan {
     pub earlier: Vec<RestoreJob>,
     /// Hubs that are not restored, each with the reason.
     pub left_out: Vec<(String, String)>,
-    /// Why the definitions may not be those of the requested time.
+    /// Why the definitions or a hub's data may not be those of the requested time.
     pub warnings: Vec<String>,
 }
 
@@ -93,13 +94,11 @@ impl BackupService {
             }
         }
         let hubs = try_join_all(planning).await?;
-        Ok(ClusterPlan {
-            snapshot: source.snapshot.clone(),
-            hubs,
-            earlier,
-            left_out,
-            warnings: source.warnings.clone(),
-        })
+        let mut warnings = source.warnings.clone();
+        for job in &earlier {
+            warnings.push(describe_earlier(job, request, hubs.is_empty())?);
+        }
+        Ok(ClusterPlan { snapshot: source.snapshot.clone(), hubs, earlier, left_out, warnings })
     }
 
     fn plan_hub<'a>(
@@ -183,6 +182,28 @@ impl BackupService {
             Ok(outcome.map(|()| jobs)?)
         })
     }
+}
+
+/// Says that a hub keeps the data of an earlier call. Fails if the request is for another time and would restore nothing.
+fn describe_earlier(
+    job: &RestoreJob,
+    request: &ClusterRequest,
+    restores_nothing: bool,
+) -> Result<String, OperationError> {
+    let (name, wanted) = (&job.hub.name, request.at.map(show_time));
+    let at = wanted.as_ref().map(|at| format!(" --at {at}")).unwrap_or_default();
+    let text = format!(
+        "{name:?} keeps the data of {} from restore {}; to restore it again, run `outlast hub restore {name}{at} --replace`",
+        show_time(job.at.into()),
+        job.id
+    );
+    if restores_nothing
+        && job.requested != wanted.as_deref().unwrap_or("latest")
+        && !request.skip.contains(name)
+    {
+        return Err(OperationError::RestoreRefused(format!("task hub {text}, or pass --skip {name}")));
+    }
+    Ok(format!("Task hub {text}."))
 }
 
 fn suggest_skip(hub: &str, error: &OperationError) -> OperationError {
