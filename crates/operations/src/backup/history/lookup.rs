@@ -109,7 +109,9 @@ impl HubHistory {
         } else if all.iter().any(is_ours) {
             all.retain(is_ours);
         } else if all.windows(2).any(|pair| pair[0].head().cluster != pair[1].head().cluster) {
-            let show = |it: &Record| format!("{} (started {})", it.archive, show_time(it.time()));
+            let show = |it: &Record| {
+                format!("{} (cluster {}, started {})", it.archive, it.cluster, show_time(it.time()))
+            };
             let choices = Vec::from_iter(all.iter().flat_map(History::archives).map(show)).join(", ");
             return Err(OperationError::RestoreRefused(format!(
                 "several clusters back up a hub {:?} to {}; pass --archive with one of {choices}",

@@ -128,7 +128,16 @@ impl ObjectStores {
         }
         match (&mut history, record) {
             (Some(history), Some(record)) => history.push(record),
-            (None, Some(record)) => history = Some(History::new(&hub.name, record)),
+            (None, Some(record)) => {
+                // An earlier hub of this name may have been taken over while it did not read this location.
+                if let Some(lost) = histories.all.iter().rfind(|it| it.involves(&catalog.backups.cluster))
+                    && let Some(last) = lost.owners().rfind(|it| it.cluster == catalog.backups.cluster)
+                    && lost.head().cluster != last.cluster
+                {
+                    self.note_owner((last.hub_id, url), lost, &catalog).await?;
+                }
+                history = Some(History::new(&hub.name, record));
+            }
             (_, None) if is_superseded => return Ok(Some(Ownership::Superseded)),
             (_, None) => {}
         }

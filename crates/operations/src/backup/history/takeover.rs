@@ -5,7 +5,7 @@ use std::time::Duration;
 use archive::history::{Cause, Histories, History, activity, incarnation};
 use archive::{Error, show_time};
 use engine::catalog::HubView;
-use engine::catalog::backup::{Activity, Origin, TAKEOVER_SINCE, Takeover};
+use engine::catalog::backup::{Activity, Origin, SupersededName, TAKEOVER_SINCE, Takeover};
 use engine::partition::maintenance::forked_archive;
 use engine::time::Timestamp;
 use procedures::OperationError;
@@ -55,6 +55,18 @@ impl BackupService {
             url => self.stores.histories(url, &name).await.unwrap_or_default(),
         };
         let catalog = self.stores.local_catalog().await?;
+        let data =
+            at_source.of_archive(&plan.point.archive.id).and_then(|it| it.founding(&plan.point.archive.id));
+        let continues = |lost: &&SupersededName| {
+            replaced
+                .is_some_and(|it| it.id.0 == lost.hub || it.origin.as_ref().is_some_and(|it| it.supersedes))
+                || data.is_some_and(|it| it.hub_id == lost.hub && it.cluster == catalog.backups.cluster)
+        };
+        if let Some(lost) = catalog.backups.superseded.iter().find(|it| it.name == name).filter(continues)
+            && [&at_own, &at_source].iter().all(|it| it.of_archive(&lost.archive).is_none())
+        {
+            Box::pin(self.plan_takeover_elsewhere(plan, lost)).await;
+        }
         let own = replaced.and_then(|old| catalog.history_of(old, &at_own));
         // The source may be an older copy of the hub's own location.
         let restored =
@@ -90,6 +102,25 @@ impl BackupService {
             ));
         }
         Ok(())
+    }
+
+    /// A superseded hub does not lose its fence by moving its backup. If the former store is down, the thaw says so.
+    async fn plan_takeover_elsewhere(&self, plan: &mut RestorePlan, lost: &SupersededName) {
+        let (SupersededName { name, url, .. }, origin) = (lost, &mut plan.job.origin);
+        let histories = self.stores.histories(url, name).await.unwrap_or_default();
+        let mut takeover =
+            Takeover { url: url.clone(), archive: lost.archive.clone(), ..Takeover::default() };
+        if let Some(history) = histories.of_archive(&lost.archive) {
+            takeover.archive.clone_from(&history.head().archive);
+            takeover.seen = owner_activity(&histories, history).await.unwrap_or_default();
+            origin.lineage = history.records.iter().map(|it| it.lineage).fold(origin.lineage, u64::max);
+        }
+        origin.lineage = origin.lineage.saturating_add(LINEAGE_LEAP);
+        (origin.supersedes, origin.takeover) = (true, Some(Box::new(takeover)));
+        plan.warnings.push(format!(
+            "The thaw takes the hub over from the cluster that backs it up to {url}. This restore lacks that cluster's \
+             writes; to get them, pass --from {url}."
+        ));
     }
 
     /// Looks for signs that the owner has run since the restore. Fails if a third cluster has taken over meanwhile.
