@@ -1,4 +1,4 @@
-//! Damaged archives, times without a restore point, and a second writer.
+//! Damaged archives, and times without a restore point.
 
 use super::*;
 
@@ -100,28 +100,4 @@ fn a_time_out_of_range_names_the_nearest_restore_point() {
     assert!(output.contains("the latest restore point is"), "{output}");
     run(&server, &format!("hub restore orders --at {earliest} --as old --yes"));
     assert_eq!(instances(&server, "old"), ["first"]);
-}
-
-#[test]
-fn a_clone_of_a_node_cannot_extend_its_archive() {
-    let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
-    server.stop();
-    Program::start(Command::new("cp").arg("-a").args([scratch.join("data"), scratch.join("clone")]))
-        .succeeded();
-    server.restart();
-    start(&server, "orders", "original");
-    create(&server, "orders");
-
-    let clone = Server::start_with(&scratch.join("clone"), FREQUENT);
-    start(&clone, "orders", "cloned");
-    refused(&clone, "backup create orders", "OL-6008");
-    clone.kill();
-    wait_for_problem(&server, &json!("OL-6008"));
-    run(&server, "hub restore orders --as before --yes");
-    assert_eq!(instances(&server, "before"), ["first", "original"]);
-
-    run(&server, "backup disable orders --yes");
-    run(&server, &format!("backup enable orders --to {}", file_url(&store)));
-    create(&server, "orders");
-    wait_for_problem(&server, &Value::Null);
 }

@@ -4,14 +4,14 @@ use super::*;
 use crate::sites::receiver::Receiver;
 use crate::until::until_it_is;
 
-fn causes(server: &Server) -> String {
+pub(super) fn causes(server: &Server) -> String {
     let list = run(server, "backup list orders");
     let records = list["history"].as_array().expect("a list").iter();
     Vec::from_iter(records.map(|it| it["cause"].as_str().expect("a text"))).join(" ")
 }
 
 /// Every file and folder with its modification time, which also reveals a file that was created and removed.
-fn tree(path: &Path) -> Vec<(PathBuf, std::time::SystemTime)> {
+pub(super) fn tree(path: &Path) -> Vec<(PathBuf, std::time::SystemTime)> {
     let mut found = vec![(path.to_owned(), path.metadata().unwrap().modified().unwrap())];
     found.extend(std::fs::read_dir(path).into_iter().flatten().flat_map(|it| tree(&it.unwrap().path())));
     found.sort();
@@ -37,6 +37,7 @@ fn earlier_times_restore_across_a_replacement_and_a_recreation_until_they_expire
     let new = Server::start_with(&scratch.join("new"), FREQUENT);
     run(&new, &format!("cluster restore --from {url} --at {second} --yes"));
     assert_eq!(instances(&new, "orders"), ["first", "second"]);
+    refused(&new, &format!("cluster restore --from {url} --yes"), "hub restore orders --replace");
     run(&new, &format!("hub restore orders --at {first} --replace --no-preview --yes"));
     run(&new, "hub thaw orders --yes");
     assert_eq!(instances(&new, "orders"), ["first"]);
@@ -57,12 +58,9 @@ fn earlier_times_restore_across_a_replacement_and_a_recreation_until_they_expire
 fn taking_over_from_a_source_that_uploads_needs_force_in_both_directions() {
     let BackedUp { server: source, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     let other = Server::start_with(&scratch.join("other"), FREQUENT);
-    let restores = [
-        format!("cluster restore --from {} --yes", file_url(&store)),
-        "hub restore orders --replace --yes".to_owned(),
-    ];
-    for ((from, to), restore) in [(&source, &other), (&other, &source)].into_iter().zip(restores) {
-        run(to, &restore);
+    run(&other, &format!("cluster restore --from {} --yes", file_url(&store)));
+    for (from, to) in [(&source, &other), (&other, &source)] {
+        run(to, "hub restore orders --replace --yes");
         start(from, "orders", "late");
         create(from, "orders");
         refused(to, "hub thaw orders --yes", "OL-6050");
@@ -72,8 +70,19 @@ fn taking_over_from_a_source_that_uploads_needs_force_in_both_directions() {
         create(to, "orders");
         wait_for_problem(from, &json!("OL-6016"));
         assert_eq!(instances(to, "orders"), ["first"]);
+        create(from, "orders");
+        assert!(run(to, "backup replay orders --dry-run")["requests"].to_string().contains("unaffected"));
     }
     assert_eq!(causes(&source), "enabled cluster-restored taken-over");
+
+    // Moving the backup does not shed the fence.
+    run(&other, &format!("backup enable orders --to {} --yes", file_url(&scratch.join("moved"))));
+    create(&other, "orders");
+    run(&other, "hub restore orders --replace --no-preview --yes");
+    create(&source, "orders");
+    refused(&other, "hub thaw orders --yes", "OL-6050");
+    run(&other, "hub thaw orders --yes --force");
+    wait_for_problem(&source, &json!("OL-6016"));
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! Backup and restore through the CLI, against real nodes and local object stores.
 
 mod clustered;
+mod copies;
 mod damage;
 mod directory;
 mod disaster;
 mod encryption;
+mod expiry;
 mod history;
 mod linked;
 mod replace;
@@ -17,6 +19,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
+use crate::model::store::Store as Bucket;
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::{Server, Settings};
@@ -116,6 +119,32 @@ fn block_reads(object: &Path) -> impl FnOnce() {
     }
 }
 
+fn own_archive(server: &Server) -> String {
+    run(server, "backup status orders")["hubs"][0]["archive"].as_str().expect("an archive id").to_owned()
+}
+
+/// Starts a node that the bucket knows by the name of its data directory.
+fn start_on(bucket: &Bucket, scratch: &Scratch, name: &str, more: Settings) -> Server {
+    let endpoint = format!("http://{}", bucket.address);
+    let access = [
+        ("AWS_ENDPOINT", &*endpoint),
+        ("AWS_ACCESS_KEY_ID", "test"),
+        ("AWS_SECRET_ACCESS_KEY", "secret"),
+        ("AWS_REGION", "us-east-1"),
+        ("AWS_USER_AGENT", name),
+    ];
+    let all = access.iter().chain(more).map(|(key, value)| (*key, (*value).to_owned()));
+    Server::start_with(&scratch.join(name), settings(all))
+}
+
+/// Creates the hub `orders` with the instance `first`. Returns its restore point.
+fn back_up(server: &Server, partitions: u32, url: &str) -> String {
+    run(server, &format!("hub create orders --partitions {partitions}"));
+    start(server, "orders", "first");
+    run(server, &format!("backup enable orders --to {url}"));
+    create(server, "orders")
+}
+
 /// One node whose hub `orders` has the instance `first` and is backed up to a directory.
 struct BackedUp {
     server: Server,
@@ -129,10 +158,7 @@ impl BackedUp {
     fn start(partitions: u32, settings: Settings) -> Self {
         let scratch = Scratch::new();
         let (server, store) = (Server::start_with(&scratch.join("data"), settings), scratch.join("store"));
-        run(&server, &format!("hub create orders --partitions {partitions}"));
-        start(&server, "orders", "first");
-        run(&server, &format!("backup enable orders --to {}", file_url(&store)));
-        Self { first: create(&server, "orders"), server, store, scratch }
+        Self { first: back_up(&server, partitions, &file_url(&store)), server, store, scratch }
     }
 }
 

@@ -13,7 +13,7 @@ mod operations;
 mod plan;
 mod recoveries;
 mod restores;
-mod store;
+pub(crate) mod store;
 mod world;
 
 use std::sync::Mutex;

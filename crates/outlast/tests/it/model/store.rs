@@ -35,16 +35,18 @@ struct State {
     lost: BTreeSet<String>,
     fault: Option<(Fault, Scope)>,
     log: Vec<(Timestamp, String)>,
+    /// By cluster; see [`Store::deny`].
+    denied: BTreeMap<String, Vec<String>>,
     is_closed: bool,
 }
 
-pub(super) struct Store {
-    pub(super) address: SocketAddr,
+pub(crate) struct Store {
+    pub(crate) address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
 
 impl Store {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let store = Self { address: listener.local_addr().unwrap(), state: Arc::default() };
         let state = Arc::clone(&store.state);
@@ -72,6 +74,15 @@ impl Store {
         let lost = &mut self.state.lock().unwrap().lost;
         lost.remove(bucket);
         lost.extend(is_lost.then(|| bucket.to_owned()));
+    }
+
+    /// Denies the requests of a cluster whose first line, in lower case, has all these texts. No texts deny nothing.
+    pub(crate) fn deny(&self, cluster: &str, texts: &[&str]) {
+        self.state
+            .lock()
+            .unwrap()
+            .denied
+            .insert(cluster.to_owned(), texts.iter().map(|it| (*it).to_owned()).collect());
     }
 
     pub(super) fn keys(&self) -> Vec<String> {
@@ -145,6 +156,11 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
 
 impl State {
     fn respond(&mut self, Request { line, cluster, is_create, body }: &Request) -> (u16, Vec<u8>) {
+        if let Some(texts) = self.denied.get(cluster).filter(|it| !it.is_empty())
+            && texts.iter().all(|it| line.replace("%2F", "/").to_lowercase().contains(it))
+        {
+            return (403, Vec::new());
+        }
         let mut words = line.split(' ');
         let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
         let (path, query) = target.split_once('?').unwrap_or((target, ""));

@@ -1,0 +1,110 @@
+//! Two copies of one data directory on one archive.
+
+use super::history::causes;
+use super::*;
+
+/// Copies the data directory of a running node, as a disk snapshot does.
+fn copy(server: &Server, scratch: &Scratch, to: &str) {
+    server.signal("STOP");
+    Program::start(Command::new("cp").arg("-a").args([scratch.join("data"), scratch.join(to)])).succeeded();
+    server.signal("CONT");
+}
+
+fn problem(server: &Server, hub: &str) -> Value {
+    run(server, &format!("backup status {hub}"))["hubs"][0]["problem"].clone()
+}
+
+/// The commands that a text prints, without `outlast`.
+fn commands(text: &Value) -> Vec<String> {
+    let spans = text.as_str().expect("a text").split('`');
+    spans.filter_map(|it| Some(format!("{} --no-preview --yes", it.strip_prefix("outlast ")?))).collect()
+}
+
+/// Waits until a copy has given way and uploaded its data. Returns its remedies.
+fn wait_for_loss(server: &Server, hub: &str) -> Vec<String> {
+    let status = server.poll_json(&["backup", "status", hub], |it| {
+        it["hubs"][0]["problem"]["detail"].to_string().contains("--archive")
+    });
+    refused(server, &format!("backup create {hub}"), "OL-6008");
+    refused(server, &format!("hub thaw {hub} --yes"), "OL-6008");
+    commands(&status["hubs"][0]["problem"]["detail"])
+}
+
+#[test]
+fn an_old_disk_freezes_all_its_hubs_and_can_take_over_with_its_own_data() {
+    let BackedUp { mut server, store, scratch, .. } = BackedUp::start(2, FREQUENT);
+    run(&server, "hub create idle --partitions 1");
+    run(&server, &format!("backup enable idle --to {}", file_url(&store)));
+    create(&server, "idle");
+    // Without a restart, the copy lags in one partition only.
+    copy(&server, &scratch, "old");
+    copy(&server, &scratch, "again");
+    start(&server, "orders", "original");
+    server.poll_json(&words("backup status orders"), |it| it["hubs"][0]["rpo_ms"] == 0);
+
+    let old = Server::start_with(&scratch.join("old"), FREQUENT);
+    let remedies = wait_for_loss(&old, "orders");
+    wait_for_loss(&old, "idle");
+    wait_for_loss(&Server::start_with(&scratch.join("again"), FREQUENT), "orders");
+    server.stop();
+    server.restart();
+    for hub in ["orders", "idle"] {
+        start(&server, hub, "later");
+        create(&server, hub);
+    }
+    assert_eq!(causes(&server), "enabled abandoned abandoned");
+
+    run(&old, &remedies[1]);
+    assert!(run(&old, "hub thaw orders --yes --force")["supersedes"].is_string());
+    assert_eq!(instances(&old, "orders"), ["first"]);
+    wait_for_problem(&server, &json!("OL-6016"));
+    create(&server, "orders");
+    run(&old, "backup replay orders --yes");
+    assert_eq!(instances(&old, "orders"), ["first", "later", "original"]);
+    create(&old, "orders");
+
+    run(&server, "hub delete orders --yes");
+    run(&server, "hub remove orders --confirm orders");
+    assert!(run(&server, "hub create orders --partitions 1")["warnings"].to_string().contains("OL-6052"));
+    server.poll_json(&["status"], |it| it["warnings"].to_string().contains("OL-6052"));
+    run(&server, &commands(&problem(&server, "orders")["detail"])[0]);
+    run(&server, "hub thaw orders --yes --force");
+    assert_eq!(instances(&server, "orders"), ["first", "later", "original"]);
+    server.poll_json(&["status"], |it| !it["warnings"].to_string().contains("OL-6052"));
+    wait_for_problem(&old, &json!("OL-6016"));
+}
+
+#[test]
+fn one_copy_continues_if_each_was_first_in_a_partition() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", &[]);
+    let (first, shared) = (back_up(&server, 2, "s3://bucket"), own_archive(&server));
+    bucket.deny("data", &[&format!("{shared}/1/")]);
+    copy(&server, &scratch, "clone");
+    bucket.deny("clone", &["put ", &format!("{shared}/1/1/")]);
+    let clone = start_on(&bucket, &scratch, "clone", &[]);
+    start(&clone, "orders", "cloned");
+    refused(&clone, "backup create orders", "OL-6004");
+    start(&server, "orders", "original");
+    refused(&server, "backup create orders", "OL-6004");
+    bucket.deny("data", &[&format!("{shared}/1/0/")]);
+    let remedies = wait_for_loss(&clone, "orders");
+
+    bucket.deny("data", &[]);
+    server.poll_json(&words("backup create orders"), |it| it["at"].is_string());
+    start(&server, "orders", "later");
+    create(&server, "orders");
+    assert_eq!(causes(&server), "enabled abandoned forked");
+    for selector in [format!("--at {first}"), format!("--archive {shared}")] {
+        assert_eq!(run(&server, &format!("backup verify orders {selector}"))["instances"], 1);
+    }
+    run(
+        &server,
+        &format!("hub restore orders --archive {} --as kept --no-preview --yes", own_archive(&clone)),
+    );
+    assert_eq!(instances(&server, "kept"), ["cloned", "first"]);
+    run(&clone, &remedies[0]);
+    assert_eq!(instances(&clone, "orders"), ["first", "later", "original"]);
+    assert!(run(&clone, "hub thaw orders --yes --force")["supersedes"].is_string());
+    wait_for_problem(&server, &json!("OL-6016"));
+}
