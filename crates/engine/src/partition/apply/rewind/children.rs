@@ -18,6 +18,9 @@ use crate::partition::state::status::{Ending, Status};
 use crate::partition::state::values::Value;
 use crate::rows::Loaded;
 
+/// The output of a discarded child.
+pub(super) const RESET_OUTPUT: &str = r#""its parent was reset""#;
+
 /// Links the children to the new execution, so that a purge finds them, and awaits or terminates them as planned.
 pub(super) fn relink(
     state: &mut State,
@@ -66,7 +69,7 @@ fn discard(state: &mut State, instance: &mut Instance, task: TaskKey, row: Child
     let family = state.family(instance);
     state.keep_child(family, task, &row);
     let Ok(child) = InstanceId::parse(&row.child) else { return Ok(()) };
-    let output = Some(r#""its parent was reset""#.to_owned());
+    let output = Some(RESET_OUTPUT.to_owned());
     let message =
         TerminateInstance { instance: row.child, parent: Some(row.parent), output, recursive: true };
     state.send(&child, MessageBody::TerminateInstance(message))

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::children::RESET_OUTPUT;
 use super::final_timers::FinalTimers;
 use super::preview::describe;
 use super::unfail::{History, Reading, read};
 use crate::event::{Action, ActionKind, EventKind, EventRaised, HistoryEvent};
 use crate::id::{InstanceId, fmix64, fnv1a64};
 use crate::limits::REWIND_BYTES_MAX;
-use crate::partition::apply::event;
+use crate::partition::apply::{event, terminate};
 use crate::partition::command::{
     ForwardEvents, MessageBody, Parent, RESET_SINCE, Redelivery, SendEvent, Unread, Withheld,
 };
@@ -190,6 +191,10 @@ pub(in super::super) fn catch_up(
     let Some(unread) = record.unread.take() else { return Ok(record) };
     if record.instance == id.as_str() {
         record.events.extend(unread_events(state, &record.instance, &unread)?);
+        // Below the first level, a start can overtake the termination that frees its id.
+        if let Some(mut old) = child_of(state, &record.instance, &unread.step)?.filter(|it| !it.is_ended()) {
+            terminate::end_now(state, &mut old, Some(RESET_OUTPUT.to_owned()), true)?;
+        }
     } else if let Ok(old) = InstanceId::parse(&record.instance) {
         let message = ForwardEvents { instance: record.instance.clone(), unread, to: id.as_str().to_owned() };
         state.send(&old, MessageBody::ForwardEvents(message))?;
