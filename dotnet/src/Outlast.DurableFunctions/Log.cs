@@ -28,4 +28,7 @@ internal static partial class Log
 
     [LoggerMessage(EventId = 7, Message = "Dropped a work item of '{InstanceId}', which is redelivered if it is still due. {Problem}")]
     public static partial void WorkItemDropped(this ILogger log, LogLevel level, string instanceId, string problem);
+
+    [LoggerMessage(8, LogLevel.Information, "Stopping after {Count} running work items have finished, or after {Limit}.")]
+    public static partial void Draining(this ILogger log, int count, TimeSpan limit);
 }

@@ -26,6 +26,8 @@ public sealed class ConfigurationTests(ConfigurationTests.Server server) : IClas
     [InlineData("Endpoint={open};Token=secret App=shop", "missing semicolon")]
     [InlineData("Endpoint=http://west.invalid:4001;Token=secret", "Use https")]
     [InlineData("Endpoint={tls};CaFile={ca}.missing", "CaFile that cannot be read")]
+    [InlineData("Endpoint={tls};TokenFile=secret", "TokenFile that cannot be read")]
+    [InlineData("Endpoint={tls};TokenFile={ca};Token=secret", "Remove one")]
     public void InvalidConnectionStringStopsTheStart(string? connection, string expected)
     {
         using var factory = Factory(connection);
@@ -66,6 +68,20 @@ public sealed class ConfigurationTests(ConfigurationTests.Server server) : IClas
         await server.Node.CliAsync("hub", "create", "late");
         await WaitForLogAsync("Connected to task hub 'late'");
         Assert.Single(Problems, problem => problem.Contains("outlast hub create late"));
+    }
+
+    [Fact]
+    public async Task RenewedTokenFileIsUsedWithoutARestart()
+    {
+        var path = Path.Combine(server.Node.Root, "token");
+        File.WriteAllText(path, "expired");
+        using var factory = Factory("Endpoint={tls};CaFile={ca};TokenFile=" + path);
+        Task ReadAsync() => factory.GetDurabilityProvider().GetOrchestrationStateAsync("order", allExecutions: false);
+        await Assert.ThrowsAsync<UnauthorizedAccessException>(ReadAsync);
+        File.WriteAllText(path, server.ClientToken + "\n");
+        await ReadAsync();
+        File.Delete(path);
+        await ReadAsync();
     }
 
     [Fact]

@@ -43,6 +43,24 @@ public sealed class HostingTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task StoppingAppReportsItsRunningActivityAndEntityOperation()
+    {
+        var gate = Path.Combine(Node.Root, "gate");
+        using var older = new FunctionApp("dotnet", FunctionApp.ConnectedTo(Node));
+        var id = await older.StartAsync("Gated", gate);
+        await older.Process.WaitForLineAsync("at the gate", skip: 1);
+        var exit = older.Process.WaitForExitAsync();
+        await older.Process.WaitForLineAsync("Stopping after");
+
+        using var newer = new FunctionApp("dotnet", FunctionApp.ConnectedTo(Node));
+        Assert.Equal(2, await newer.RunAsync<int>("Sequence", 2));
+        File.WriteAllText(gate, "");
+        Assert.Equal(0, await exit);
+        Assert.Equal(new[] { older.Process.Id, older.Process.Id }, await newer.OutputAsync<int[]>(id));
+        Assert.DoesNotContain("at the gate", newer.Process.Log);
+    }
+
+    [Fact]
     public async Task ScalerAsksForOneHostPerConcurrencyLimit()
     {
         using var app = new FunctionApp("dotnet", FunctionApp.ConnectedTo(Node), (FunctionApp.Option + "maxConcurrentActivityFunctions", "4"));

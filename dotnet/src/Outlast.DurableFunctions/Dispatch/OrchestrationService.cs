@@ -12,12 +12,15 @@ namespace Outlast.DurableFunctions.Dispatch;
 /// <summary>Feeds the dispatchers of DurableTask.Core from the work item stream, and sends back their results.</summary>
 internal sealed class OrchestrationService(HubConnection connection, ConcurrencyLimits limits, ILogger log) : IEntityOrchestrationService
 {
+    /// <summary>The extension passes no deadline to a stop, and a hung function must not block it forever.</summary>
+    private static readonly TimeSpan DrainTimeout = TimeSpan.FromMinutes(10);
+
     private readonly WorkItemStream stream = new(connection, limits, log);
     private readonly WorkQueue<TaskOrchestrationWorkItem> orchestrations = new();
     private readonly WorkQueue<TaskOrchestrationWorkItem> entities = new();
     private readonly WorkQueue<TaskActivityWorkItem> activities = new();
     private readonly ConcurrentDictionary<TaskOrchestrationWorkItem, OrchestrationTurn> runningTurns = new();
-    private CancellationTokenSource? stopping;
+    private volatile CancellationTokenSource? stopping;
     private Task background = Task.CompletedTask;
 
     public ConcurrencyLimits Limits => limits;
@@ -43,21 +46,33 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
         SupportsImplicitEntityDeletion = true,
     };
 
+    /// <summary>Classic mode runs entities as orchestrations.</summary>
+    private WorkQueue<TaskOrchestrationWorkItem> EntityQueue => EntityBackendProperties.UseSeparateQueueForEntityWorkItems ? entities : orchestrations;
+
     /// <summary>Does not wait for the server, so that the app's other functions start during an outage.</summary>
     public Task StartAsync()
     {
         stopping = CancellationTokenSource.CreateLinkedTokenSource(connection.Closed);
         background = Task.WhenAll(
-            stream.RunAsync(Receive, DropQueuedItems, stopping.Token),
+            stream.RunAsync(Receive, AbandonQueuedItems, stopping.Token),
             new LeaseWatcher(connection, log).RunAsync(stopping.Token));
         return Task.CompletedTask;
     }
 
+    /// <summary>By default the extension calls every stop forced, including that of a deployment.</summary>
     public Task StopAsync(bool isForced) => StopAsync();
 
+    /// <summary>Keeps the stream open until the running items are reported, because closing it makes the server reassign them.</summary>
     public async Task StopAsync()
     {
         using var source = Interlocked.Exchange(ref stopping, null);
+        AbandonQueuedItems();
+        Task[] running = [.. orchestrations.Running, .. entities.Running, .. activities.Running];
+        if (running.Length > 0)
+        {
+            log.Draining(running.Length, DrainTimeout);
+            await Task.WhenAll(running).WaitAsync(DrainTimeout, connection.Closed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
         source?.Cancel();
         await background;
     }
@@ -145,26 +160,28 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
     public Task ReleaseTaskOrchestrationWorkItemAsync(TaskOrchestrationWorkItem workItem)
     {
         runningTurns.TryRemove(workItem, out _);
-        return workItem switch
+        var response = workItem switch
         {
             OrchestrationTurn { IsAnswered: false } turn => AbandonTurnAsync(turn.InstanceId, turn.CompletionToken),
             EntityBatch { IsAnswered: false } batch => RespondAsync(
                 batch.InstanceId, (node, call) => node.Hub.AbandonTaskEntityWorkItemAsync(new() { CompletionToken = batch.CompletionToken }, call)),
             _ => Task.CompletedTask,
         };
+        return (workItem is EntityBatch ? EntityQueue : orchestrations).FinishAsync(workItem, response);
     }
 
     public Task CompleteTaskActivityWorkItemAsync(TaskActivityWorkItem workItem, TaskMessage responseMessage)
     {
         var response = ((ActivityWorkItem)workItem).ToResponse(responseMessage.Event);
-        return RespondAsync(response.InstanceId, (node, call) => node.Hub.CompleteActivityTaskAsync(response, call));
+        return activities.FinishAsync(workItem, RespondAsync(response.InstanceId, (node, call) => node.Hub.CompleteActivityTaskAsync(response, call)));
     }
 
     public Task AbandonTaskActivityWorkItemAsync(TaskActivityWorkItem workItem)
     {
         var activity = (ActivityWorkItem)workItem;
-        return RespondAsync(
+        var response = RespondAsync(
             activity.InstanceId, (node, call) => node.Hub.AbandonTaskActivityWorkItemAsync(new() { CompletionToken = activity.CompletionToken }, call));
+        return activities.FinishAsync(workItem, response);
     }
 
     private void Receive(P.WorkItem item, CancellationToken session)
@@ -176,12 +193,10 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
                 _ = ReceiveTurnAsync(turn, item.CompletionToken, session);
                 break;
             case { ActivityRequest: { } activity }:
-                activities.Add(new ActivityWorkItem(activity, item.CompletionToken));
+                Enqueue(activities, new ActivityWorkItem(activity, item.CompletionToken));
                 break;
             case { EntityRequestV2: { } batch }:
-                // Classic mode runs entities as orchestrations.
-                var queue = EntityBackendProperties.UseSeparateQueueForEntityWorkItems ? entities : orchestrations;
-                queue.Add(new EntityBatch(batch, item.CompletionToken));
+                Enqueue(EntityQueue, new EntityBatch(batch, item.CompletionToken));
                 break;
         }
     }
@@ -193,7 +208,7 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
             IEnumerable<P.HistoryEvent> past = request.RequiresHistoryStreaming
                 ? await connection.ReadHistoryAsync(new() { InstanceId = request.InstanceId, ExecutionId = request.ExecutionId, ForWorkItemProcessing = true }, session)
                 : request.PastEvents;
-            orchestrations.Add(new OrchestrationTurn(request, past, completionToken));
+            Enqueue(orchestrations, new OrchestrationTurn(request, past, completionToken));
         }
         catch (Exception error)
         {
@@ -205,12 +220,22 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
         }
     }
 
-    /// <summary>The server reassigns the items of a closed stream.</summary>
-    private void DropQueuedItems()
+    private void Enqueue<T>(WorkQueue<T> queue, T item)
+        where T : class
     {
-        orchestrations.Clear();
-        entities.Clear();
-        activities.Clear();
+        queue.Add(item);
+        if (stopping is null)
+        {
+            AbandonQueuedItems();
+        }
+    }
+
+    /// <summary>The server may leave an ended stream its work, and cannot tell which items have not started.</summary>
+    private void AbandonQueuedItems()
+    {
+        orchestrations.Clear(ReleaseTaskOrchestrationWorkItemAsync);
+        entities.Clear(ReleaseTaskOrchestrationWorkItemAsync);
+        activities.Clear(AbandonTaskActivityWorkItemAsync);
     }
 
     private Task AbandonTurnAsync(string instanceId, string completionToken) =>

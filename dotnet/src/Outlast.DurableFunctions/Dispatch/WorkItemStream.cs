@@ -45,6 +45,7 @@ internal sealed class WorkItemStream(HubConnection connection, ConcurrencyLimits
     {
         var headers = connection.NewHeaders();
         headers.Add("outlast-max-work-item", "256MiB");
+        headers.Add("outlast-keeps-work", "v1");
         // No filters: they are case-sensitive, and function names are not.
         var request = new P.GetWorkItemsRequest
         {
@@ -72,7 +73,11 @@ internal sealed class WorkItemStream(HubConnection connection, ConcurrencyLimits
 
     private void Report(NodeChannel node, RpcException error)
     {
-        connection.ReportFailure(node);
+        // After a token expires, the running work stays assigned to the connection to this node.
+        if (error.StatusCode != StatusCode.Unauthenticated || failures > 0)
+        {
+            connection.ReportFailure(node);
+        }
         if (reported.Add(error.Code() ?? node.Endpoint.ToString()))
         {
             log.ConnectionFailed(error.IsTransient() ? LogLevel.Warning : LogLevel.Error, error.Explain(connection, node));

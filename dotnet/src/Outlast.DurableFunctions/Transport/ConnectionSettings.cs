@@ -6,7 +6,7 @@ namespace Outlast.DurableFunctions.Transport;
 /// <summary>A validated connection string. Errors quote no values, because a misplaced token could be in any of them.</summary>
 internal sealed class ConnectionSettings
 {
-    private static readonly string[] Keys = ["Endpoint", "Token", "CaFile", "App"];
+    private static readonly string[] Keys = ["Endpoint", "Token", "CaFile", "App", "TokenFile"];
 
     /// <summary>The app setting that holds the connection string.</summary>
     public required string Name { get; init; }
@@ -14,6 +14,8 @@ internal sealed class ConnectionSettings
     public required IReadOnlyList<Uri> Endpoints { get; init; }
 
     public string? Token { get; init; }
+
+    public TokenFile? TokenFile { get; init; }
 
     /// <summary>Replaces the system's trusted CAs.</summary>
     public X509Certificate2Collection? TrustedCas { get; init; }
@@ -34,7 +36,12 @@ internal sealed class ConnectionSettings
             {
                 throw new FormatException("is missing or has no Endpoint. Set it to a value such as Endpoint=http://127.0.0.1:4001.");
             }
-            if (values.ContainsKey("Token") && endpoints.Any(endpoint => endpoint.Scheme == "http" && !endpoint.IsLoopback))
+            var tokenPath = values.GetValueOrDefault("TokenFile");
+            if (tokenPath is not null && values.ContainsKey("Token"))
+            {
+                throw new FormatException("has both Token and TokenFile. Remove one.");
+            }
+            if ((tokenPath is not null || values.ContainsKey("Token")) && endpoints.Any(endpoint => endpoint.Scheme == "http" && !endpoint.IsLoopback))
             {
                 throw new FormatException("would send its Token unencrypted. Use https in Endpoint.");
             }
@@ -43,6 +50,7 @@ internal sealed class ConnectionSettings
                 Name = name,
                 Endpoints = endpoints,
                 Token = HeaderValue(values, "Token"),
+                TokenFile = tokenPath is null ? null : new(tokenPath),
                 App = HeaderValue(values, "App"),
                 TrustedCas = values.TryGetValue("CaFile", out var path) ? ReadCas(path) : null,
             };

@@ -30,9 +30,9 @@ internal sealed class HubConnection(ConnectionSettings settings, string hubName)
     public Metadata NewHeaders()
     {
         var headers = new Metadata { { "taskhub", hubName }, { "outlast-history", "native" } };
-        if (settings.Token is not null)
+        if ((settings.TokenFile?.Read() ?? settings.Token) is { } token)
         {
-            headers.Add("authorization", $"Bearer {settings.Token}");
+            headers.Add("authorization", $"Bearer {token}");
         }
         if (settings.App is not null)
         {

@@ -26,6 +26,7 @@ internal static class RpcErrors
         var cause = error.Status.DebugException?.GetBaseException();
         var remedy = (error.StatusCode, code) switch
         {
+            (StatusCode.Unauthenticated, _) when connection.Settings.TokenFile is not null => $"Keep a current token in the TokenFile of {setting}.",
             (StatusCode.Unauthenticated, _) => $"Set Token in {setting} to a token from `outlast credential create`.",
             (StatusCode.PermissionDenied, _) =>
                 $"The Token in {setting} needs the roles worker and client for this hub, and operator for administrative calls such as purge. Also check hubName in host.json.",

@@ -173,6 +173,23 @@ public static class InProcessFunctions
     public static Task Backlog([OrchestrationTrigger] IDurableOrchestrationContext context) =>
         Task.WhenAll(Enumerable.Range(0, context.GetInput<int>()).Select(n => context.CallActivityAsync(nameof(Hang), n)));
 
+    [FunctionName(nameof(Gated))]
+    public static Task<int[]> Gated([OrchestrationTrigger] IDurableOrchestrationContext context) => Task.WhenAll(
+        context.CallActivityAsync<int>(nameof(Pass), context.GetInput<string>()),
+        context.CallEntityAsync<int>(new EntityId(nameof(Gate), context.InstanceId), "pass", context.GetInput<string>()));
+
+    /// <summary>Returns the process id once the file exists.</summary>
+    [FunctionName(nameof(Pass))]
+    public static async Task<int> Pass([ActivityTrigger] string path)
+    {
+        Console.WriteLine("at the gate");
+        await Testing.Wait.UntilAsync(() => File.Exists(path));
+        return Environment.ProcessId;
+    }
+
+    [FunctionName(nameof(Gate))]
+    public static async Task Gate([EntityTrigger] IDurableEntityContext context) => context.Return(await Pass(context.GetInput<string>()));
+
     private static EntityId CounterId(string key) => new(nameof(Counter), key);
 
     private static async Task<string> Describe(Task<int> task)

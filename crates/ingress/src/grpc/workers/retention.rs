@@ -156,7 +156,7 @@ impl Attachment {
         let finishes = if call.metadata.contains_key("outlast-keeps-work") {
             Finishes::IfServerEnded
         } else if is_rust_sdk(&call.metadata) || call.metadata.contains_key("outlast-history") {
-            // Earlier Rust SDKs and the Durable Functions provider discard queued items with their stream.
+            // Earlier Rust SDKs and Durable Functions providers discard queued items with their stream.
             Finishes::Never
         } else if call.is_go() {
             Finishes::IfItReconnects
