@@ -118,24 +118,14 @@ impl ObjectStores {
                 self.fence(hub, history, &catalog).await?;
                 self.note_owner((hub.id.0, url), history, &catalog).await?;
             }
-            // Partition leaders read the claim, also without a catalog quorum and in release 0.1.0.
-            if is_takeover && let Some((archive, _)) = histories.archives.get(&history.head().archive) {
-                let claim = Claim { by: history::incarnation(hub), at: catalog.now.into() };
-                if history.claim.is_none() && archive.supersede(&claim).await?.by != claim.by {
-                    return Ok(None);
-                }
+            if is_takeover && !claim(hub, history, &histories, &catalog).await? {
+                return Ok(None);
             }
         }
         match (&mut history, record) {
             (Some(history), Some(record)) => history.push(record),
             (None, Some(record)) => {
-                // An earlier hub of this name may have been taken over while it did not read this location.
-                if let Some(lost) = histories.all.iter().rfind(|it| it.involves(&catalog.backups.cluster))
-                    && let Some(last) = lost.owners().rfind(|it| it.cluster == catalog.backups.cluster)
-                    && lost.head().cluster != last.cluster
-                {
-                    self.note_owner((last.hub_id, url), lost, &catalog).await?;
-                }
+                self.note_earlier_owner(url, &histories, &catalog).await?;
                 history = Some(History::new(&hub.name, record));
             }
             (_, None) if is_superseded => return Ok(Some(Ownership::Superseded)),
@@ -190,4 +180,16 @@ impl ObjectStores {
         }
         Ok(())
     }
+}
+
+/// Returns `false` if another claim was first. Partition leaders read it, also without a catalog quorum and in release 0.1.0.
+async fn claim(
+    hub: &HubView,
+    history: &History,
+    histories: &Histories,
+    catalog: &LocalCatalog,
+) -> Result<bool, Error> {
+    let Some((archive, _)) = histories.archives.get(&history.head().archive) else { return Ok(true) };
+    let claim = Claim { by: history::incarnation(hub), at: catalog.now.into() };
+    Ok(history.claim.is_some() || archive.supersede(&claim).await?.by == claim.by)
 }

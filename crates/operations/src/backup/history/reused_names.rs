@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use archive::history::{Cause, History, LocalCatalog};
+use archive::history::{Cause, Histories, History, LocalCatalog};
 use engine::catalog::backup::SupersededName;
 use engine::catalog::{Command, HubView};
 use futures_util::future::BoxFuture;
@@ -61,6 +61,22 @@ impl ObjectStores {
         let known = catalog.backups.superseded.iter().find(|it| it.name == entry.name);
         if known.map_or(!is_free, |it| *it != entry && it.hub <= hub) {
             self.node.catalog().commit_step(Command::SetSuperseded(entry), None).await?;
+        }
+        Ok(())
+    }
+
+    /// For a new history: an earlier hub of its name may have been taken over while it did not read this location.
+    pub(super) async fn note_earlier_owner(
+        &self,
+        url: &str,
+        histories: &Histories,
+        catalog: &LocalCatalog,
+    ) -> Result<(), OperationError> {
+        for history in &histories.all {
+            let last = history.owners().rfind(|it| it.cluster == catalog.backups.cluster);
+            if let Some(last) = last.filter(|it| it.cluster != history.head().cluster) {
+                self.note_owner((last.hub_id, url), history, catalog).await?;
+            }
         }
         Ok(())
     }
