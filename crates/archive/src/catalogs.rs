@@ -153,19 +153,31 @@ impl Bucket {
 
     /// Records a recovery. Snapshots of the lost catalog that would outrank the recovered one's are moved aside first.
     pub async fn record_recovery(&self, cluster: &str, recovery: &ClusterRecovery) -> Result<(), Error> {
-        for number in self.catalog_numbers(&recovery.backup_cluster).await? {
-            let path = path(&recovery.backup_cluster, number);
-            if number > recovery.audit_number
+        let since = (recovery.audit_number, recovery.at.into());
+        self.set_catalogs_aside(&recovery.backup_cluster, since, &recovery.plan).await?;
+        self.put(&format!("recoveries/{cluster}"), recovery).await
+    }
+
+    /// Moves away the snapshots that outrank a catalog which had `audit_number` at `at`. Earlier times still find them.
+    pub async fn set_catalogs_aside(
+        &self,
+        cluster: &str,
+        (audit_number, at): (u64, Timestamp),
+        label: &str,
+    ) -> Result<(), Error> {
+        for number in self.catalog_numbers(cluster).await? {
+            let path = path(cluster, number);
+            if number > audit_number
                 && let Some(snapshot) = self.intact_catalog(path.clone()).await?
-                && Timestamp::from(snapshot.at) < Timestamp::from(recovery.at)
+                && Timestamp::from(snapshot.at) < at
             {
-                self.put(&format!("lost-catalogs/{}-{number:020}", recovery.plan), &snapshot).await?;
+                self.put(&format!("lost-catalogs/{label}-{number:020}"), &snapshot).await?;
                 match self.store.delete(&path).await {
                     Err(Error::Denied(_)) => {}
                     deleted => deleted?,
                 }
             }
         }
-        self.put(&format!("recoveries/{cluster}"), recovery).await
+        Ok(())
     }
 }

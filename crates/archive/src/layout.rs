@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! catalogs/<cluster>-<audit number>                 CatalogSnapshot
-//! lost-catalogs/<plan>-<audit number>               CatalogSnapshot that a recovery left behind
+//! lost-catalogs/<plan>-<audit number>               CatalogSnapshot that a recovery or a fork left behind
 //! recoveries/<cluster id>                           ClusterRecovery
 //! keys/<number>                                     earlier encryption keys, encrypted with the next
 //! links/*, link-requests/*                          see `link`

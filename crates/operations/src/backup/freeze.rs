@@ -189,6 +189,11 @@ impl BackupService {
         // Before the first write, so that the hub never runs without its backup.
         if view.backup.is_enabled() {
             self.stores.describe(view).await?;
+            // The source may be a copy of this cluster with a longer audit log.
+            let (now, catalog, bucket) =
+                (self.now(), self.node.catalog(), self.stores.bucket(&view.backup.url)?);
+            let since = (catalog.audit_events(0, 1).await?.last.number, now);
+            bucket.set_catalogs_aside(&catalog.backups().await?.cluster, since, &view.backup.archive).await?;
         }
         hub.maintain_all(&configure).await?;
         self.stores.publish_catalog(Some(&view.backup.url)).await

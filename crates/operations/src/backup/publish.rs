@@ -8,7 +8,7 @@ use engine::catalog::services::ChangeService;
 use engine::catalog::{
     CreateCredential, CreateHub, CredentialView, HubView, Lease, Lock, SetClusterSettings,
 };
-use engine::partition::maintenance::{Operation, forked_archive};
+use engine::partition::maintenance::Operation;
 use node::Hub;
 use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;
@@ -121,14 +121,9 @@ impl ObjectStores {
             let is_waiting = view.origin.is_some()
                 && awaits_takeover(&view, &self.node.current_hub(&view.name).await?.1).await?;
             let url = if is_waiting { String::new() } else { view.backup.url };
-            // Copies of a cluster share their snapshots' names, so one that gave way must not write any.
-            let is_forked = backups.branches.contains(&view.backup.archive)
-                && super::status(&self.node, &view.name)
-                    .await?
-                    .freezes
-                    .iter()
-                    .any(|it| forked_archive(it).is_some());
-            urls.extend((!is_forked).then(|| url.clone()));
+            // Copies of a cluster share their snapshots' names, so one that has lost all its hubs there writes none.
+            let is_lost = backups.superseded.iter().any(|it| it.hub == view.id.0 && it.url == url);
+            urls.extend((!is_lost).then(|| url.clone()));
             hubs.push(CatalogHub { name: view.name, url, archive: view.backup.archive, origin: view.origin });
         }
         let lock = if settings.lock() == Lock::Locked { Lock::Locked } else { Lock::Open };

@@ -71,12 +71,12 @@ fn taking_over_from_a_source_that_uploads_needs_force_in_both_directions() {
         wait_for_problem(from, &json!("OL-6016"));
         assert_eq!(instances(to, "orders"), ["first"]);
         create(from, "orders");
-        assert!(run(to, "backup replay orders --dry-run")["requests"].to_string().contains("unaffected"));
+        assert!(run(to, "backup replay orders --dry-run").to_string().contains("unaffected"));
     }
     assert_eq!(causes(&source), "enabled cluster-restored taken-over");
 
     // Moving the backup does not shed the fence.
-    run(&other, &format!("backup enable orders --to {} --yes", file_url(&scratch.join("moved"))));
+    run(&other, &format!("backup enable orders --to {}", file_url(&scratch.join("moved"))));
     create(&other, "orders");
     run(&other, "hub restore orders --replace --no-preview --yes");
     create(&source, "orders");
