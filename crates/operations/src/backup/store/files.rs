@@ -56,6 +56,27 @@ pub(super) fn unquote(value: &str) -> &str {
     value.trim_end().trim_end_matches(';').trim_matches(QUOTES)
 }
 
+/// The part of `backup.credentials_file` for a location: the longest `[URL]` section that contains it, or else what
+/// precedes all sections. Other lines become blank, so that errors keep their line numbers.
+pub(super) fn section_for(text: &str, url: &str) -> String {
+    fn header(line: &str) -> Option<&str> {
+        let (name, _) = line.strip_prefix('[')?.split_once(']')?;
+        name.contains("://").then(|| name.trim().trim_end_matches('/'))
+    }
+    let contains =
+        |name: &&str| url.strip_prefix(*name).is_some_and(|it| it.is_empty() || it.starts_with('/'));
+    let wanted = lines(text).filter_map(|(_, line)| header(line)).filter(contains).max_by_key(|it| it.len());
+    let (mut current, mut kept) = (None, Vec::new());
+    for (number, line) in lines(text) {
+        current = header(line).or(current);
+        if current == wanted && header(line).is_none() {
+            kept.resize(number as usize - 1, "");
+            kept.push(line);
+        }
+    }
+    kept.join("\n")
+}
+
 /// Parses `backup.credentials_file`. `profile` selects the section if it is an AWS credentials file.
 pub(super) fn parse_credentials(text: &str, profile: &str) -> Result<Variables, String> {
     match lines(text).next().and_then(|(_, line)| line.chars().next()) {

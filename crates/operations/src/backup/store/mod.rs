@@ -105,8 +105,9 @@ impl Stores {
         let invalid = |why: String| {
             OperationError::Location(format!("the node's settings for {url} are invalid: {why}"))
         };
-        let load =
-            |prefix| Options::load(prefix, &options::environment(), config.credentials_file.as_deref(), disk);
+        let load = |prefix| {
+            Options::load(prefix, url, &options::environment(), config.credentials_file.as_deref(), disk)
+        };
         let [aws, azure, google] = files::PREFIXES;
         let options = match location.backend {
             Backend::Directory(_) => Ok(Options::default()),

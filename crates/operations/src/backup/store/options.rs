@@ -157,6 +157,7 @@ fn profile_name(variables: &Variables) -> &str {
 impl Options {
     pub(super) fn load(
         prefix: &'static str,
+        url: &str,
         environment: &Variables,
         file: Option<&Path>,
         disk: &dyn Disk,
@@ -166,7 +167,7 @@ impl Options {
             let unusable =
                 |why: String| format!("cannot use backup.credentials_file {}: {why}", path.display());
             let text = files::read_text(disk, path).map_err(|why| unusable(why.to_string()))?;
-            let parsed = files::parse_credentials(&text, profile_name(environment));
+            let parsed = files::parse_credentials(&files::section_for(&text, url), profile_name(environment));
             let (values, unknown) = parsed.and_then(|it| normalize(prefix, it)).map_err(unusable)?;
             if !unknown.is_empty() {
                 return Err(unusable(format!(

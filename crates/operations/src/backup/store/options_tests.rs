@@ -22,7 +22,7 @@ fn load(prefix: &'static str, environment: &str, file: &str) -> Result<Options, 
         .filter_map(|it| it.split_once('='))
         .chain(home.0.to_str().map(|it| ("HOME", it)));
     let environment = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    Options::load(prefix, &environment, Some(&path), &RealDisk)
+    Options::load(prefix, "s3://west/hubs", &environment, Some(&path), &RealDisk)
 }
 
 fn values(prefix: &'static str, environment: &str, file: &str) -> String {
@@ -30,6 +30,15 @@ fn values(prefix: &'static str, environment: &str, file: &str) -> String {
     Vec::from_iter(values.iter().map(|(name, value)| format!("{name}={value}")))
         .join(" ")
         .replace("AZURE_STORAGE_", "")
+}
+
+#[test]
+fn the_closest_section_of_a_location_replaces_the_rest_of_the_file() {
+    let others = "AWS_REGION=east\nAWS_MAX_ATTEMPTS=2\n[s3://we]\nAWS_REGION=other\n";
+    assert_eq!(values("AWS_", "", others), "AWS_MAX_ATTEMPTS=2 AWS_REGION=east");
+    let file = format!("{others}[s3://west/hubs/]\nAWS_REGION=west\n[s3://west]\nAWS_REGION=wide");
+    assert_eq!(values("AWS_", "", &file), "AWS_REGION=west");
+    assert!(load("AWS_", "", &format!("{others}[s3://west]\noops")).is_err_and(|it| it.contains("line 6")));
 }
 
 #[test]
