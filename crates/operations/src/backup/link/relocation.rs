@@ -215,6 +215,30 @@ impl BackupService {
         }
         self.stores.require_relocation().await?;
         check_lock(&self.node, AdminOp::CreateLink, hub, Some(by)).await?;
+        if let Some(view) = &link.view {
+            // While the old store works, the controller lists the loss before it retires the hub.
+            if self.current_link(hub).await.is_ok_and(|it| it.is_superseded()) {
+                return Ok(());
+            }
+            let own = (view.backup.archive.as_str(), view.lineage().0);
+            let newest = store
+                .newest()
+                .await?
+                .filter(|it| it.state() != State::Ended && it.standby.cluster != link.cluster);
+            if newest
+                .is_some_and(|it| it.transfers.iter().any(|it| (it.archive.as_str(), it.from_lineage) == own))
+            {
+                Box::pin(self.retire_unreported(&link)).await?;
+                self.step_link(&self.link(hub).await?.row, LinkStep::Leave(())).await?;
+                return Err(OperationError::Coded(
+                    &codes::HUB_ON_STANDBY,
+                    format!(
+                        "another cluster has taken over task hub {hub:?} and has a standby, so this one has retired its \
+                     hub and left the link"
+                    ),
+                ));
+            }
+        }
         let record = Box::pin(self.joining_record((&bucket, &store), hub, archive, &link.cluster)).await?;
         let lowest = link.view.as_ref().map_or(link.record.lineage, |view| view.lineage().0 + 1);
         let was_succeeded = link
@@ -227,19 +251,19 @@ impl BackupService {
                 row.url
             )));
         }
-        // While the old store works, the controller lists the loss before it retires the hub.
-        if link.view.is_some() && self.current_link(hub).await.is_ok_and(|it| it.is_superseded()) {
-            return Ok(());
-        }
         self.node.catalog().record_audit_event(by, audit_event(AdminOp::CreateLink, hub, url)).await?;
         if !store.append(&record).await? {
             return Err(refused("the link changed meanwhile; repeat the command".to_owned()));
         }
-        if let Some(view) = &link.view {
-            let (_, open) = Box::pin(self.node.current_hub(hub)).await?;
-            open.maintain_all(&Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
-            self.step_link(row, LinkStep::Retire(view.id.0)).await?;
-        }
+        Box::pin(self.retire_unreported(&link)).await?;
         self.relocate(&self.link(hub).await?.row, url, &record).await
+    }
+
+    /// Retires this cluster's hub, if it has one, without a list of what the takeover lost.
+    async fn retire_unreported(&self, link: &Link) -> Result<(), OperationError> {
+        let Some(view) = &link.view else { return Ok(()) };
+        let (_, hub) = Box::pin(self.node.current_hub(&view.name)).await?;
+        hub.maintain_all(&Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
+        self.step_link(&link.row, LinkStep::Retire(view.id.0)).await
     }
 }
