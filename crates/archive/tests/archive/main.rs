@@ -8,6 +8,7 @@ mod formats;
 mod fuzz;
 mod history;
 mod link_records;
+mod link_records;
 mod restore_points;
 mod standby;
 mod support;

@@ -10,10 +10,10 @@ const EVENTS: Settings = &[("OUTLAST_EVENTS__HUBS", "orders")];
 const EAST: Settings = &[EVENTS[0], ("OUTLAST_LINK__ADDRESS", "east.example:4001")];
 
 /// A directory behind a symbolic link, so that an outage begins and ends atomically.
-struct SharedStore(Scratch);
+pub(super) struct SharedStore(pub(super) Scratch);
 
 impl SharedStore {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let store = Self(Scratch::new());
         std::fs::create_dir_all(store.0.join("up")).expect("a directory can be created");
         std::fs::write(store.0.join("down"), "").expect("a file can be created");
@@ -21,16 +21,16 @@ impl SharedStore {
         store
     }
 
-    fn set(&self, state: &str) {
+    pub(super) fn set(&self, state: &str) {
         std::os::unix::fs::symlink(self.0.join(state), self.0.join("next")).expect("a link can be created");
         std::fs::rename(self.0.join("next"), self.0.join("mount")).expect("it can be renamed");
     }
 
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         file_url(&self.0.join("mount/store"))
     }
 
-    fn link(&self, owner: &Server, standby: &Server) {
+    pub(super) fn link(&self, owner: &Server, standby: &Server) {
         run(owner, "hub create orders --partitions 2");
         run(owner, &format!("backup enable orders --to {}", self.url()));
         create(owner, "orders");
@@ -39,11 +39,11 @@ impl SharedStore {
     }
 }
 
-fn wait_until_ready(server: &Server, role: &str) -> Value {
+pub(super) fn wait_until_ready(server: &Server, role: &str) -> Value {
     server.poll_json(&words("link status orders"), |link| link["role"] == role && link["state"] == "ready")
 }
 
-fn wait_for_probe(server: &Server, status: &str) {
+pub(super) fn wait_for_probe(server: &Server, status: &str) {
     until_it_is(|| server.get("/readyz/hubs/orders"), |answer| answer.split(' ').nth(1) == Some(status));
 }
 

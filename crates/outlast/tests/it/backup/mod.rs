@@ -9,6 +9,7 @@ mod encryption;
 mod expiry;
 mod history;
 mod linked;
+mod linked_store_loss;
 mod replace;
 mod replay;
 mod store_faults;

@@ -1,0 +1,82 @@
+//! Links whose store is lost or moved.
+
+use super::linked::{SharedStore, wait_for_probe, wait_until_ready};
+use super::*;
+
+/// Writes an instance and waits until the standby has it.
+fn replicate(owner: &Server, standby: &Server, id: &str) {
+    start(owner, "orders", id);
+    let written = jiff::Timestamp::now();
+    standby.poll_json(&words("link status orders"), |link| {
+        link["complete_through"].as_str().and_then(|it| it.parse::<jiff::Timestamp>().ok()) > Some(written)
+    });
+}
+
+fn wait_for_fences(server: &Server) {
+    server.poll_json(&words("link status"), |list| list["warnings"] == json!([]));
+}
+
+#[test]
+fn a_standby_takes_over_without_the_store_and_fences_the_owner_when_it_returns() {
+    let (old, new) = (SharedStore::new(), SharedStore::new());
+    let [mut east, mut west] = ["east", "west"].map(|name| Server::start(&old.0.join(name)));
+    old.link(&east, &west);
+    replicate(&east, &west, "kept");
+    old.set("down");
+    start(&east, "orders", "lost");
+    east.signal("KILL");
+    west.kill_and_restart();
+
+    refused(&west, "link failover orders --yes", "--without-store");
+    refused(&west, "link delete orders --force --yes", "--discard-copy");
+    refused(&west, "link failover orders --without-store", "attest");
+    let receipt = run(&west, "link failover orders --without-store --yes");
+    assert!(receipt["complete"] == false && receipt["lost"].is_null(), "{receipt}");
+    start(&west, "orders", "later");
+    run(&west, &format!("backup enable orders --to {}", new.url()));
+    create(&west, "orders");
+    west.kill_and_restart();
+    let link = run(&west, "link status orders");
+    assert!(link["warnings"][0]["code"] == "OL-6038" && link["receipts"][0]["lost"].is_null(), "{link}");
+
+    old.set("up");
+    wait_for_fences(&west);
+    east.kill_and_restart();
+    refused(&east, "--hub orders instance start unhandled", "OL-603");
+    assert_eq!(wait_until_ready(&east, "standby")["url"], link["url"]);
+    let receipt = west.poll_json(&words("link receipt orders"), |it| it["complete"] == true);
+    assert_eq!(field(&receipt["lost_requests"], "id"), ["lost"]);
+    run(&west, "link replay orders --yes");
+    assert_eq!(instances(&west, "orders"), ["kept", "later", "lost"]);
+}
+
+#[test]
+fn a_link_follows_its_backup_and_an_owner_that_left_by_force_yields_to_a_takeover() {
+    let [first, second, third] = [(); 3].map(|()| SharedStore::new());
+    let [mut east, west] = ["east", "west"].map(|name| Server::start(&first.0.join(name)));
+    first.link(&east, &west);
+    run(&east, &format!("backup enable orders --to {}", second.url()));
+    let url = run(&east, "link status orders")["url"].clone();
+    west.poll_json(&words("link status orders"), |link| link["url"] == url && link["state"] == "ready");
+    first.set("down");
+    replicate(&east, &west, "moved");
+
+    second.set("down");
+    let enable = format!("backup enable orders --to {}", third.url());
+    refused(&east, &enable, "link delete orders --force");
+    let output = east.outlast(&words("link delete orders --force --yes")).succeeded();
+    assert!(output.contains("two owners"), "{output}");
+    run(&east, &enable);
+    assert_eq!(run(&east, "link status")["warnings"][0]["code"], "OL-6038");
+    east.stop();
+
+    run(&west, "link failover orders --without-store --yes");
+    second.set("up");
+    wait_for_fences(&west);
+    east.restart();
+    wait_for_fences(&east);
+    wait_for_probe(&east, "503");
+    wait_for_probe(&west, "200");
+    start(&west, "orders", "taken");
+    assert_eq!(instances(&west, "orders"), ["moved", "taken"]);
+}
