@@ -31,6 +31,14 @@ fn record_path(number: u64) -> String {
     format!("{FOLDER}/{number:020}")
 }
 
+fn add_keys(keys: &mut Vec<Key>, more: &[Key]) {
+    for key in more {
+        if !keys.contains(key) {
+            keys.push(key.clone());
+        }
+    }
+}
+
 /// What a location's key records say.
 #[derive(Debug, Clone, Default)]
 struct Records {
@@ -51,11 +59,13 @@ pub(super) struct Encrypted {
     own: Result<Vec<Key>, Error>,
     clock: Arc<dyn Clock>,
     records: Mutex<Option<Records>>,
+    /// The node's keys that have decrypted an object here. The next write records any that the records have lost.
+    used: Mutex<Vec<Key>>,
 }
 
 impl Encrypted {
     pub(super) fn new(store: Arc<dyn Store>, own: Result<Vec<Key>, Error>, clock: Arc<dyn Clock>) -> Self {
-        Self { store, own, clock, records: Mutex::default() }
+        Self { store, own, clock, records: Mutex::default(), used: Mutex::default() }
     }
 
     fn own(&self) -> Result<&[Key], Error> {
@@ -83,11 +93,15 @@ impl Encrypted {
             let bytes = self.store.get(&path).await?.unwrap_or_default();
             let Some(record) = Ciphertext::parse(&path, &bytes) else { continue };
             records.current_id.get_or_insert_with(|| record.key_id.clone());
-            if let Some(key) = record.key_in(own) {
+            if let Some(key) = record.key_in(own).or_else(|| record.key_in(&records.keys)) {
                 let earlier = record.decrypt(&key)?;
-                records.keys.push(key);
-                records.keys.extend(earlier.as_chunks::<KEY_BYTES>().0.iter().copied().map(Key));
-                break;
+                let earlier = earlier.as_chunks::<KEY_BYTES>().0;
+                add_keys(&mut records.keys, &[key]);
+                add_keys(&mut records.keys, &Vec::from_iter(earlier.iter().copied().map(Key)));
+                // A record with fewer keys than predecessors was written while those were damaged. They may be back.
+                if earlier.len() + 1 >= number as usize {
+                    break;
+                }
             }
         }
         *self.records.lock().unwrap_or_else(PoisonError::into_inner) = Some(records.clone());
@@ -119,7 +133,10 @@ impl Encrypted {
     async fn key_for(&self, path: &str) -> Result<Option<Key>, Error> {
         let mut records = self.writable().await?;
         let Some(first) = self.own()?.first() else { return Ok(None) };
-        if !records.keys.contains(first) {
+        let mut keys = Vec::from_iter((!records.keys.contains(first)).then(|| first.clone()));
+        add_keys(&mut keys, &records.keys);
+        add_keys(&mut keys, &self.used.lock().unwrap_or_else(PoisonError::into_inner));
+        if keys != records.keys {
             // Another store may be mounted in this one's place, and must not get this cluster's key.
             let is_own = match archive::descriptor_of(path) {
                 Some(descriptor) => self.store.exists(&descriptor).await?,
@@ -127,9 +144,9 @@ impl Encrypted {
             };
             if is_own {
                 let (path, earlier) =
-                    (record_path(records.last + 1), Vec::from_iter(records.keys.iter().flat_map(|it| it.0)));
-                if self.store.create(&path, first.encrypt(&path, &earlier)?).await? {
-                    tracing::info!(key = first.id(), "a backup location has a new encryption key");
+                    (record_path(records.last + 1), Vec::from_iter(keys[1..].iter().flat_map(|it| it.0)));
+                if self.store.create(&path, keys[0].encrypt(&path, &earlier)?).await? {
+                    tracing::info!(key = keys[0].id(), "a backup location has a new key record");
                 }
                 records = self.authorize(self.read_records().await?)?;
             }
@@ -153,7 +170,9 @@ impl Store for Encrypted {
     async fn get(&self, path: &str) -> Result<Option<Bytes>, Error> {
         let Some(bytes) = self.store.get(path).await? else { return Ok(None) };
         let Some(object) = Ciphertext::parse(path, &bytes) else { return Ok(Some(bytes.clone())) };
-        let mut key = object.key_in(self.own()?).or_else(|| object.key_in(&self.cached()?.keys));
+        let own = object.key_in(self.own()?);
+        add_keys(&mut self.used.lock().unwrap_or_else(PoisonError::into_inner), own.as_slice());
+        let mut key = own.or_else(|| object.key_in(&self.cached()?.keys));
         if key.is_none() {
             key = object.key_in(&self.read_records().await?.keys);
         }

@@ -102,6 +102,27 @@ async fn a_foreign_store_gets_no_key_and_a_damaged_record_is_replaced() {
     assert_eq!(site.node(&[1]).current_key().await, Ok(Some(key(1).id())));
 }
 
+#[tokio::test]
+async fn a_lost_key_returns_with_its_record_or_from_a_key_file() {
+    let (site, old) = (Site::new("lost-key").await, "catalogs/1");
+    site.write(&site.node(&[1]), old).await.unwrap();
+    site.write(&site.node(&[2, 1]), "catalogs/2").await.unwrap();
+    let [first, second] = [1, 2].map(|number| format!("keys/{number:020}"));
+    let intact = site.raw.get(&second).await.unwrap().unwrap();
+    site.raw.delete(&first).await.unwrap();
+    site.raw.put(&second, "damaged".into()).await.unwrap();
+    site.write(&site.node(&[2]), "catalogs/3").await.unwrap();
+    site.raw.put(&second, intact).await.unwrap();
+    assert_eq!(site.node(&[2]).get(old).await, Ok(Some(TEXT.into())));
+
+    site.raw.delete(&second).await.unwrap();
+    assert!(matches!(site.node(&[2]).get(old).await, Err(Error::Key(_))));
+    let both = site.node(&[2, 1]);
+    both.get(old).await.unwrap();
+    assert_eq!(site.write(&both, "catalogs/4").await, Ok(Some(key(2).id())));
+    assert_eq!(site.node(&[2]).get(old).await, Ok(Some(TEXT.into())));
+}
+
 #[test]
 fn damage_is_never_taken_for_a_wrong_key_nor_encryption_for_damage() {
     let stored = key(1).encrypt("a", TEXT.as_bytes()).unwrap();
