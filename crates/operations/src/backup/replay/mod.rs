@@ -90,6 +90,10 @@ impl BackupService {
                     "a request that was retried or replayed over ten minutes ago would take effect twice: {why}"
                 ));
             }
+            let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();
+            if repeats > 0 {
+                receipt.warnings.push(format!("{repeats} of these commands were applied by an earlier replay or retry, and were not sent again"));
+            }
             if let Some(id) = options.failover {
                 Box::pin(self.add_unlogged(&request, id, &mut receipt)).await?;
             } else if selector.archive.is_none() {
