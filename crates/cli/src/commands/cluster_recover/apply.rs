@@ -69,27 +69,68 @@ impl Apply {
         let receipt =
             format!("Plan {} {done} on {name}. The previous files are in {quarantine}\n", summary.id);
         text::show(json, (&summary.id, &receipt), global)?;
-        global.hint(&next_steps(summary, &name, &data));
+        global.hint(&next_steps(summary, &name, &data, config.as_deref()));
         Ok(Exit::Done)
     }
 }
 
-fn next_steps(summary: &Summary, node: &str, data: &Path) -> String {
+fn next_steps(summary: &Summary, node: &str, data: &Path, config: Option<&Path>) -> String {
     let others = Vec::from_iter(summary.survivors.iter().filter(|name| *name != node));
     let mut steps = Vec::from_iter(
         (!others.is_empty()).then(|| format!("apply the same plan on {}", cell::list(others))),
     );
-    steps.push(format!("start each survivor, without --join:  outlast serve --data {}", text::quoted(data)));
+    let config = config.map(|it| format!(" --config {}", text::quoted(it))).unwrap_or_default();
+    steps.push(format!(
+        "start each survivor, without --join:  outlast serve --data {}{config}",
+        text::quoted(data)
+    ));
     steps.push("watch the partitions recover:  outlast recovery status".to_owned());
-    steps.extend(summary.missed.iter().filter_map(|it| {
-        Some(format!("{}:  {}", cell::plain(&it.problem), cell::plain(it.remedy.as_ref()?)))
-    }));
-    steps.extend(
-        summary
-            .decisions
-            .iter()
-            .map(|hub| format!("keep or restore the data:  outlast recovery decide {hub} keep")),
-    );
+    steps.extend(hub_steps(&summary.missed, &summary.decisions, summary.survivors.len()));
     steps.push("join new nodes, and delete the plan and the reports".to_owned());
     (1..).zip(steps).fold("\nnext:".to_owned(), |text, (number, step)| format!("{text}\n  {number}. {step}"))
+}
+
+/// A restored hub needs a thaw instead of a decision.
+fn hub_steps(missed: &[api::Omission], decisions: &[String], survivors: usize) -> Vec<String> {
+    let (mut steps, mut undecided) = (Vec::new(), decisions.to_vec());
+    // Placement keeps a single replica in a cluster of two nodes.
+    let (how, flag) = if survivors < 3 { (" on one replica", " --accept-single-copy") } else { ("", "") };
+    for (problem, remedy) in missed.iter().filter_map(|it| Some((&it.problem, it.remedy.as_ref()?))) {
+        steps.push(format!("{}:  {}", cell::plain(problem), cell::plain(remedy)));
+        let words = Vec::from_iter(remedy.split(' '));
+        if let [_, "hub", "restore", hub, .., "--replace"] | [_, "hub", "restore", .., "--as", hub] =
+            words[..]
+        {
+            undecided.retain(|it| it != hub);
+            steps.push(format!("resume it{how}:  outlast hub thaw {}{flag}", cell::plain(&hub)));
+        }
+    }
+    steps.extend(
+        undecided.iter().map(|hub| format!("keep or restore the data:  outlast recovery decide {hub} keep")),
+    );
+    steps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_hub_is_thawed_and_not_decided() {
+        let missed = ["a --replace", "b --as c"].map(|rest| api::Omission {
+            problem: "newer".to_owned(),
+            remedy: Some(format!("outlast hub restore {rest}")),
+        });
+        let steps = hub_steps(&missed, &["a", "d"].map(str::to_owned), 3);
+        assert_eq!(
+            Vec::from_iter(steps.iter().filter_map(|it| it.rsplit("outlast ").next())),
+            [
+                "hub restore a --replace",
+                "hub thaw a",
+                "hub restore b --as c",
+                "hub thaw c",
+                "recovery decide d keep"
+            ]
+        );
+    }
 }

@@ -87,6 +87,11 @@ impl Decide {
                 let why =
                     format!("recovery {} takes no decision in stage {}", job.id, cell::plain(&job.stage));
                 let next = job.next.filter(|_| job.stage != RecoveryStage::Done).unwrap_or_else(|| {
+                    if job.stage == RecoveryStage::Superseded {
+                        return format!(
+                            "if a restore has replaced the hub, resume it: outlast hub thaw {name}"
+                        );
+                    }
                     format!("to go back to the backup: outlast hub restore {name} --replace")
                 });
                 Err(Failed::new(Exit::RefusedForSafety, &codes::RECOVERY_REFUSED, why).next(next))
