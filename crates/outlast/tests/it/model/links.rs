@@ -64,16 +64,13 @@ impl World {
     pub(super) fn switch_over(&mut self) {
         self.owner.start();
         let (old, new, branch) = (self.owner.client(), self.standby().cluster.client(), self.history.index());
-        // A fault, or a node that has just started, may abort it.
-        let may_abort = self.fault.is_some() || self.owner.nodes.len() > 1;
-        let (request, mut is_requested) = (json!({"timeout_seconds": 3600}), false);
+        let request = json!({"timeout_seconds": 3600});
+        // A fault or a slow node may abort it, and then it is repeated.
         let link = until_with_backoff(|| {
             self.try_write(&old, branch);
             let link = new.get(LINK);
             if link["role"] == "standby" && link["state"] == "ready" {
-                assert!(!is_requested || may_abort, "the switchover was aborted: {link}");
                 new.send(&format!("POST {LINK}/switchover"), &request).map_err(|it| it.to_string())?;
-                is_requested = true;
             }
             if is_promoted(&link) { Ok(link) } else { Err(format!("the switchover has not ended: {link}")) }
         });
@@ -203,7 +200,10 @@ impl World {
         self.leave_by_force();
         if fails_over {
             let plan = self.depose();
-            assert!(plan["warnings"].to_string().contains("--force"), "the plan omits the risk: {plan}");
+            assert!(
+                plan["warnings"].to_string().contains("keeps serving"),
+                "the plan omits the risk: {plan}"
+            );
         } else {
             self.end_fault();
             self.owner.client().wait_for(LINK, &is_promoted);

@@ -23,7 +23,7 @@ use self::plan::Plan;
 use self::world::World;
 
 /// Short seeds that together run nearly every operation.
-const GATE_SEEDS: &str = "2,3,6,8";
+const GATE_SEEDS: &str = "2,3,6,8,130,371,412,512";
 const JOBS_DEFAULT: usize = 4;
 
 /// Parses a list such as `3,10..20`.
@@ -49,6 +49,18 @@ fn run_seed(seed: u64, plan: Plan) -> Option<String> {
     let panic = std::thread::Builder::new().name(format!("seed {seed}")).spawn(run).unwrap().join().err()?;
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
     Some(text.unwrap_or("it panicked").replace('\n', " "))
+}
+
+#[test]
+fn the_gate_runs_the_link_operations() {
+    use plan::Operation::*;
+    let steps = parse_seeds(GATE_SEEDS).into_iter().flat_map(|seed| Plan::generate(seed).steps);
+    let operations = Vec::from_iter(steps.map(|it| it.operation));
+    for wanted in
+        [SwitchOver, FailOver, ForceDelete, SplitBrain, MoveBackup, LoseStore, LoseRegion, ReturnOwner]
+    {
+        assert!(operations.contains(&wanted), "no gate seed runs {wanted:?}; choose one with MODEL_WITH");
+    }
 }
 
 #[test]
