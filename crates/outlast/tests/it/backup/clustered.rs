@@ -20,7 +20,9 @@ fn a_new_leader_continues_the_archive_and_a_restored_hub_survives_its_founder() 
     cluster.start_again(0);
     assert_eq!(run(cluster.nodes[2].server(), "backup list default")["archives"][0]["gaps"], json!([]));
 
+    start(cluster.nodes[1].server(), "default", "discarded");
     run(cluster.nodes[2].server(), &format!("hub restore default --at {at} --replace --yes"));
+    assert!(!instances(cluster.nodes[1].server(), "default").contains(&"discarded".to_owned()));
     run(cluster.nodes[1].server(), "hub thaw default --yes");
     cluster.has_leaders();
     cluster.kill(2);
