@@ -244,7 +244,7 @@ impl PartitionLog {
             holes.extend([end.run, end.index + 1]);
             holes.sort_unstable();
             for at in (1..holes.len()).rev() {
-                spans.extend(self.span(end.run, holes[at - 1], holes[at] - 1).await?);
+                spans.extend(self.span(end.run, holes[at - 1].max(base), holes[at] - 1).await?);
             }
         }
         spans.reverse();

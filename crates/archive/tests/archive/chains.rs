@@ -181,12 +181,12 @@ fn a_wrong_state_ends_its_range_at_the_last_matching_digest_until_the_next_snaps
     leader.upload().work(40).upload();
     assert!(matches!(restore(&leader.archive, None), Err(Error::Diverged { from: 6, .. })));
     wait(damage::report(&leader.archive)).unwrap();
-    assert_eq!(store.ranges().unwrap(), [(10, 20)]);
+    assert_eq!(store.ranges().unwrap(), [(10, 19)]);
     assert!(matches!(check(&leader, 3), Err(Error::Diverged { from: 6, .. })));
     let cut = wait(wait(Timeline::load(&leader.archive)).unwrap().cut_within(&[5])).unwrap();
     assert_eq!(cut.unwrap().points[0].index, 5);
 
     leader.snapshot().heartbeat(50);
-    assert_eq!(store.ranges().unwrap(), [(10, 20), (40, 50)]);
+    assert_eq!(store.ranges().unwrap(), [(10, 19), (40, 50)]);
     assert_eq!(check(&leader, 9), Ok(Chain::Unbroken));
 }
