@@ -81,7 +81,7 @@ impl LinkStore {
 
     /// Whether a record follows this one. It takes one request, and `false` confirms nothing.
     pub async fn has_successor(&self, known: u64) -> Result<bool, Error> {
-        self.bucket.store.exists(&self.record_path(known + 1)).await
+        Ok(self.record(known + 1).await?.is_some())
     }
 
     /// The newest record, if pruning may have deleted the one with this number.

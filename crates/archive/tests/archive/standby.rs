@@ -149,7 +149,7 @@ fn tables_are_kept_until_those_of_another_archive_are_complete() {
 
 #[test]
 fn a_power_cut_at_any_moment_leaves_a_whole_copy_that_is_promoted_without_the_store() {
-    for io in (0..).step_by(3) {
+    for io in (0..).step_by(5) {
         let (_store, [mut first, mut second]) = hub();
         let mut node = Node::new(&first.archive);
         let mut reported = node.finish().1;

@@ -75,7 +75,7 @@ impl Switchover {
             Err(failed) if failed.is(&codes::LINK_NOT_READY) => {
                 // A first copy is worth waiting for, but not one that has stopped following.
                 let link = client.send(api::show_link(&name)).await?;
-                if link.state == api::LinkState::Syncing && link.lag_ms.is_some() && link.problem.is_some() {
+                if link.state == LinkState::Syncing && link.lag_ms.is_some() && link.problem.is_some() {
                     return Err(failed);
                 }
                 until_ready(client, &name, global).await?;

@@ -27,7 +27,7 @@ use crate::backup::BackupService;
 
 const MONITOR_EVERY: Duration = Duration::from_secs(1);
 /// The pause while the link is ready and unchanged, because each look takes requests to the store.
-const QUIET_EVERY: Duration = Duration::from_secs(5);
+const QUIET_EVERY: Duration = Duration::from_secs(10);
 const PRUNE_EVERY: Duration = Duration::from_secs(60 * 60);
 /// A long backlog is pruned over several rounds.
 const UPKEEP_WAIT: Duration = Duration::from_secs(10);
