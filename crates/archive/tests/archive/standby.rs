@@ -156,7 +156,7 @@ fn a_power_cut_at_any_moment_leaves_a_whole_copy_that_is_promoted_without_the_st
         node.disk.crash_at_io(node.disk.counters().ios + io);
         first.work(20).upload();
         second.work(20).receive(21, 5).upload();
-        if node.follow(110).and_then(|()| node.follow(111)).is_ok() {
+        if (110..113).all(|second| node.follow(second).is_ok()) {
             reported = node.cut();
         }
         for leader in [&mut first, &mut second] {

@@ -231,12 +231,16 @@ impl Standby {
         }
         let polls_all = is_final || is_silent || self.stuck.is_some();
         let is_polled = |tail: &Tail| polls_all || tail.next_segment.is_none() || tail.is_behind(owner);
+        let before = Vec::from_iter(self.tails.iter().map(Tail::index));
         let outcome = self.replay(upstream, is_final, &is_polled).await;
         self.tails.iter_mut().for_each(|tail| tail.confirm(owner));
         if self.checkpoint.1 == 0 && has_passed(self.checkpoint.0, now, CHECKPOINT_EVERY) {
             self.checkpoint = (now, self.tails.len());
         }
-        if !is_final && self.checkpoint.1 > 0 {
+        // Progress is reported first, unless every call makes some.
+        let has_time = self.tails.iter().map(Tail::index).eq(before)
+            || has_passed(self.checkpoint.0, now, CHECKPOINT_EVERY);
+        if !is_final && has_time && self.checkpoint.1 > 0 {
             self.save(self.tails.len().div_ceil(CHECKPOINT_STEPS))?;
         }
         outcome
@@ -293,7 +297,8 @@ impl Standby {
         let mut damage = None;
         self.apply(archive.bucket.cluster_version)?;
         for _ in 0..if is_final { usize::MAX } else { PASSES_MAX } {
-            let (is_awaited, mut chunks) = (self.tails.iter().any(Tail::is_waiting), Vec::new());
+            let is_awaited = self.tails.iter().any(|it| it.is_waiting() && is_polled(it));
+            let mut chunks = Vec::new();
             let due = self.tails.iter_mut().filter(|it| !it.is_at_end && !it.is_waiting());
             for read in
                 join_all(due.filter(|it| is_awaited || is_polled(it)).map(|it| it.fetch(archive))).await
