@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use api::Warning;
 use archive::Error;
-use archive::history::{Cause, LINK_CLAIMANT};
+use archive::history::{self, Cause, LINK_CLAIMANT};
 use archive::link::{LinkStore, Moved, Record, State, Transfer};
 use archive::objects::Claim;
 use engine::catalog::HubView;
 use engine::catalog::backup::{LinkRow, LinkStep, PendingFence};
 use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
+use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::jobs::{Job, JobError, Next};
 use procedures::OperationError;
@@ -172,6 +173,10 @@ impl Attempt<'_> {
             let store = stores.link_store_at(&url, hub)?;
             let newest = store.newest().await?;
             if let Some(entered) = newest.as_ref().filter(|it| it.contains(transfer)) {
+                // The link has moved back here, and has brought the transfer along.
+                if entered.transfers.iter().any(|it| it.at == transfer.at && !it.url.is_empty()) {
+                    return Box::pin(self.claim(&url, Some(entered), transfer)).await.map(|_| true);
+                }
                 return self.conclude((&store, &url), entered, transfer).await;
             }
             let claimed = Box::pin(self.claim(&url, newest.as_ref(), transfer)).await?;
@@ -179,7 +184,8 @@ impl Attempt<'_> {
                 return self.yield_hub().await;
             }
             let newest = newest.ok_or_else(|| store.not_found())?;
-            let Some(mut next) = newest.fence(&self.own) else {
+            let is_known = claimed.is_some() || url != self.fence.url || newest.archive == transfer.archive;
+            let Some(mut next) = newest.fence(&self.own).filter(|_| is_known) else {
                 // A new store is in the lost one's place, and a standby has joined there.
                 if let Some(link) =
                     self.link().await?.filter(|it| it.row.offline.is_some() && it.row.url == url)
@@ -212,7 +218,13 @@ impl Attempt<'_> {
         // The second pass sees a record that came in between, and detaches a hub that is backed up elsewhere.
         for _ in 0..2 {
             let histories = stores.histories(url, &self.fence.hub).await?;
-            let of_old = || histories.all.iter().rfind(|it| it.involves(old));
+            // A new store at this URL may hold what the old owner has done since, and rightly.
+            let is_former = |it: &history::Record| {
+                it.cluster == *old
+                    && it.lineage < self.own.lineage
+                    && it.time() < Timestamp::from(transfer.at)
+            };
+            let of_old = || histories.all.iter().rfind(|it| it.records.iter().any(is_former));
             let Some(history) = histories.of_archive(&transfer.archive).or_else(of_old) else {
                 return Ok(None);
             };
@@ -221,8 +233,11 @@ impl Attempt<'_> {
             }
             // Partition leaders read the claim, also after a forced deletion and in release 0.1.0.
             let claim = Claim { by: LINK_CLAIMANT.to_owned(), at: self.service.now().into() };
-            if let Some((archive, _)) =
-                self.own.predecessor(history).and_then(|it| histories.archives.get(&it.archive))
+            if let Some((archive, _)) = self
+                .own
+                .predecessor(history)
+                .filter(|it| it.lineage < self.own.lineage)
+                .and_then(|it| histories.archives.get(&it.archive))
                 && archive.supersede(&claim).await?.by != claim.by
             {
                 return Ok(Some(false));
