@@ -244,6 +244,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::LINK_UNCONFIRMED, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::LINK_NOT_FOUND, StatusCode::NOT_FOUND),
     (&codes::LINK_REFUSED, StatusCode::CONFLICT),
+    (&codes::LINK_REPLACED, StatusCode::CONFLICT),
     (&codes::LINK_NOT_READY, StatusCode::CONFLICT),
     (&codes::NO_RESTORE_POINT, StatusCode::NOT_FOUND),
     (&codes::BACKUP_TASK_NOT_FOUND, StatusCode::NOT_FOUND),

@@ -79,7 +79,11 @@ impl Link {
         match self {
             Self::Create { name, from, archive, no_wait } => {
                 let link =
-                    client.send(api::create_link(&name, &api::CreateLinkRequest { from, archive })).await?;
+                    client.send(api::create_link(&name, &api::CreateLinkRequest { from, archive })).await;
+                let link = link.map_err(|failed| match failed.is(&codes::LINK_REPLACED) {
+                    true => failed.not_happened("this cluster has retired its hub and left the link"),
+                    false => failed,
+                })?;
                 status::print_link(
                     &if no_wait { link } else { until_ready(&client, &name, global).await? },
                     global,

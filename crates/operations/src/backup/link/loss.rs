@@ -13,7 +13,7 @@ use procedures::OperationError;
 use prost::Message;
 use runtime::observe::codes;
 
-use super::refused;
+use super::{refused, with_remedy};
 use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
 use crate::backup::replay::{client_request, for_each_applied};
@@ -128,8 +128,16 @@ impl BackupService {
         hub: &str,
         id: u64,
     ) -> Result<Option<String>, OperationError> {
-        let transfers = self.link(hub).await?.record.transfers;
-        Ok(transfers.into_iter().find(|it| it.id == id && !it.url.is_empty()).map(|it| it.url))
+        let link = self.link(hub).await?;
+        let Some(transfer) = link.record.transfers.iter().find(|it| it.id == id) else { return Ok(None) };
+        let url = transfer.location(&link.row.url);
+        let remedy = format!("The lost requests are only in {url}, and cannot be replayed without it");
+        self.stores
+            .bucket(url)?
+            .open(&transfer.archive)
+            .await
+            .map_err(|it| with_remedy(it.into(), &remedy))?;
+        Ok((url != link.row.url).then(|| url.to_owned()))
     }
 
     /// The archive and the cut after which a failover's lost requests lie.

@@ -230,13 +230,8 @@ impl BackupService {
             {
                 Box::pin(self.retire_unreported(&link)).await?;
                 self.step_link(&self.link(hub).await?.row, LinkStep::Leave(())).await?;
-                return Err(OperationError::Coded(
-                    &codes::HUB_ON_STANDBY,
-                    format!(
-                        "another cluster has taken over task hub {hub:?} and has a standby, so this one has retired its \
-                     hub and left the link"
-                    ),
-                ));
+                let why = format!("another cluster has taken over task hub {hub:?}, and has a standby");
+                return Err(OperationError::Coded(&codes::LINK_REPLACED, why));
             }
         }
         let record = Box::pin(self.joining_record((&bucket, &store), hub, archive, &link.cluster)).await?;

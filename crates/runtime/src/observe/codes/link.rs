@@ -46,6 +46,11 @@ super::codes! { LINK_CODES
         "Nothing stops the other cluster from serving the hub too. This cluster writes the fence when the store returns."
         "Keep an old owner stopped, and do not fail over to a former standby. If the store is lost, run `outlast backup enable HUB --to URL` with a new location."
     }
+    Error LINK_REPLACED "OL-6039" "another standby has replaced this former owner" {
+        "The hub was failed over without the store, and its link has a new standby."
+        "This cluster has retired its hub and left the link."
+        "To make this cluster the standby, run `outlast link delete HUB` on the owner, and repeat the command."
+    }
     Error BACKUP_KEY "OL-6040" "backup encryption key is wrong or missing" {
         "The backup is encrypted with a key that the node's `backup.encryption_key_file` does not hold, or that file cannot be read."
         "The backup is not damaged. This node cannot restore, extend or prune it. Task hubs keep accepting writes."
