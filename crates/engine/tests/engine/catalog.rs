@@ -437,6 +437,8 @@ pub(crate) const TRANSCRIPTS: &[&str] = &[
     "hub-policies.txt",
     "holding.txt",
     "restore-pause.txt",
+    "restore-unarchived.txt",
+    "recovery-diverged.txt",
     "rehearsal.txt",
     "forks.txt",
     "backups.txt",
