@@ -108,6 +108,9 @@ fn only_partitions_that_the_heartbeat_shows_behind_are_polled_until_it_stops() {
     second.work(33).upload();
     node.follow(40).unwrap();
     assert_eq!(node.cut().indexes, [5, 5]);
+    second.work(41).upload().work(42).upload();
+    node.cut_power().follow(50).unwrap();
+    assert_eq!(node.cut().indexes, [5, 9], "an old heartbeat does not hold back a restarted standby");
 }
 
 #[test]

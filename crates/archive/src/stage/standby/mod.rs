@@ -229,8 +229,10 @@ impl Standby {
         if is_news || is_silent {
             self.heard = (owner.at.into(), now);
         }
-        let polls_all = is_final || is_silent || self.stuck.is_some();
-        let is_polled = |tail: &Tail| polls_all || tail.next_segment.is_none() || tail.is_behind(owner);
+        // The first heartbeat after a restart may be old.
+        let is_first = self.tails.iter().any(|tail| tail.next_segment.is_none());
+        let polls_all = is_final || is_first || is_silent || self.stuck.is_some();
+        let is_polled = |tail: &Tail| polls_all || tail.is_behind(owner);
         let before = Vec::from_iter(self.tails.iter().map(Tail::index));
         let outcome = self.replay(upstream, is_final, &is_polled).await;
         self.tails.iter_mut().for_each(|tail| tail.confirm(owner));
