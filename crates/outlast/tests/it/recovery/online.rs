@@ -240,7 +240,7 @@ fn from_the_backup(cluster: &mut Cluster, store: &Scratch) {
     }
     run(server, "backup create recovered");
     let copy = &run(server, "hub restore recovered --as copy --no-preview --yes")["restores"][0];
-    assert!(copy["archive"] != receipt["archive"] && copy["lineage"] == 3, "{copy}");
+    assert!(copy["archive"] != receipt["archive"] && copy["lineage"] == 4, "{copy}");
     assert_eq!(instances(server, "copy").len(), 2);
 
     // The replaced hub is intact once its node has returned.
