@@ -16,7 +16,7 @@ use platform::fault::{Restart, SimDisk};
 use crate::support::{hub, time, wait};
 
 const LINEAGE: u64 = 17;
-const JOURNAL: &str = "/standby/journal";
+const WAL: &str = "/standby/wal";
 
 fn targets() -> Vec<PathBuf> {
     (0..2).map(|partition| format!("/staging/table-{partition}.redb").into()).collect()
@@ -38,7 +38,7 @@ struct Node {
 impl Node {
     fn new(archive: &Archive) -> Self {
         let disk = Arc::new(SimDisk::new(1));
-        Self { standby: Standby::new(disk.clone(), JOURNAL.into()), disk, upstream: upstream(archive, "a") }
+        Self { standby: Standby::new(disk.clone(), WAL.into()), disk, upstream: upstream(archive, "a") }
     }
 
     fn follow(&mut self, second: i64) -> Result<(), Error> {
@@ -55,7 +55,7 @@ impl Node {
 
     fn cut_power(&mut self) -> &mut Self {
         self.disk.halt();
-        self.standby = Standby::new(self.disk.clone(), JOURNAL.into());
+        self.standby = Standby::new(self.disk.clone(), WAL.into());
         self.disk.restart(Restart::PowerCut);
         self.standby.open(CLUSTER_VERSION).unwrap();
         self

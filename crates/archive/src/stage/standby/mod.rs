@@ -3,9 +3,9 @@
 //! Tables cannot roll back, so an entry is applied only after the entry in another partition that it depends on. They
 //! therefore always hold a consistent cut. A segment is named by its first index, so following needs no listing.
 
-mod journal;
 mod promotion;
 mod tail;
+mod wal;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use futures_util::future::{join_all, try_join_all};
 use platform::Disk;
 use storage::tables::snapshot;
 
-pub use journal::TableSet;
 pub use promotion::cut_point;
+pub use wal::TableSet;
 
-use self::journal::{Chunk, Header, Journal};
 use self::tail::Tail;
+use self::wal::{Chunk, Header, Wal};
 use super::{Meter, StagedTable, check_channels, stage_hub};
 use crate::link::{Heartbeat, StandbyCut};
 use crate::{Archive, Error, Timeline, retention, writer};
@@ -33,7 +33,7 @@ const PASSES_MAX: usize = 32;
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 /// A checkpoint is spread over this many calls, so that it adds little to the lag.
 const CHECKPOINT_STEPS: usize = 8;
-/// More applied entries than this cause a checkpoint at once. That bounds the journal and its copy in memory.
+/// More applied entries than this cause a checkpoint at once. That bounds the WAL and its copy in memory.
 const UNSAVED_BYTES_MAX: usize = 32 << 20;
 /// The pause between attempts to build tables, each of which lists the archive.
 const REBUILD_EVERY: Duration = Duration::from_secs(2);
@@ -55,7 +55,7 @@ pub struct Upstream {
 #[derive(Debug)]
 pub struct Standby {
     disk: Arc<dyn Disk>,
-    journal: Journal,
+    wal: Wal,
     set: Option<TableSet>,
     /// Empty unless the tables are open.
     tails: Vec<Tail>,
@@ -70,9 +70,9 @@ pub struct Standby {
 
 impl Standby {
     /// Reads nothing before [`open`](Self::open).
-    pub fn new(disk: Arc<dyn Disk>, journal: PathBuf) -> Self {
+    pub fn new(disk: Arc<dyn Disk>, wal: PathBuf) -> Self {
         Self {
-            journal: Journal::new(Arc::clone(&disk), journal),
+            wal: Wal::new(Arc::clone(&disk), wal),
             disk,
             set: None,
             tails: Vec::new(),
@@ -112,7 +112,7 @@ impl Standby {
         meter: &Meter,
     ) -> Result<(), Error> {
         self.open(upstream.archive.bucket.cluster_version)?;
-        // Tables of a release without journals.
+        // Tables of a release without WALs.
         if self.set.is_none()
             && let Some(tails) = self.open_tails(&upstream.set, &[])
         {
@@ -168,7 +168,7 @@ impl Standby {
     }
 
     fn paths(&self, set: &TableSet) -> Vec<PathBuf> {
-        set.files.iter().map(|name| self.journal.path.with_file_name(name)).collect()
+        set.files.iter().map(|name| self.wal.path.with_file_name(name)).collect()
     }
 
     fn open_table(&self, path: &Path) -> Option<StagedTable> {
@@ -176,22 +176,22 @@ impl Standby {
     }
 
     /// `None` if a table is missing, unreadable or promoted.
-    fn open_tails(&self, set: &TableSet, journal: &[Chunk]) -> Option<Vec<Tail>> {
+    fn open_tails(&self, set: &TableSet, wal: &[Chunk]) -> Option<Vec<Tail>> {
         let open = |(partition, path): (u32, PathBuf)| {
             let mut table = self.open_table(&path)?;
-            (!is_adopted(&mut table, set.lineage)).then(|| Tail::new(partition, table, journal))
+            (!is_adopted(&mut table, set.lineage)).then(|| Tail::new(partition, table, wal))
         };
         (0..).zip(self.paths(set)).map(open).collect()
     }
 
-    /// Reads the journal, and finishes the replacement of tables that it records.
+    /// Reads the WAL, and finishes the replacement of tables that it records.
     fn recover(&mut self) -> Result<Option<Vec<Chunk>>, Error> {
-        let Some((mut header, chunks)) = self.journal.read()? else { return Ok(None) };
+        let Some((mut header, chunks)) = self.wal.read()? else { return Ok(None) };
         if std::mem::take(&mut header.has_drafts) {
             for path in self.paths(&header.set) {
                 snapshot::install(&*self.disk, &draft_of(&path), &path)?;
             }
-            self.journal.replace(&header, &chunks)?;
+            self.wal.replace(&header, &chunks)?;
         }
         self.set = Some(header.set);
         Ok(Some(chunks))
@@ -214,7 +214,7 @@ impl Standby {
         drop(retention::unpin(archive, &pin).await);
         staged?;
         self.tails.clear();
-        self.journal.replace(&Header { set: set.clone(), has_drafts: true }, &[])?;
+        self.wal.replace(&Header { set: set.clone(), has_drafts: true }, &[])?;
         self.open(archive.bucket.cluster_version)?;
         if self.tails.is_empty() {
             return Err(Error::Local("the standby's new tables cannot be opened".to_owned()));
@@ -248,7 +248,7 @@ impl Standby {
         outcome
     }
 
-    /// Checkpoints the next `count` tables, and compacts the journal after the last. A failure closes the tables.
+    /// Checkpoints the next `count` tables, and compacts the WAL after the last. A failure closes the tables.
     fn save(&mut self, count: usize) -> Result<(), Error> {
         let mut tails = std::mem::take(&mut self.tails);
         let Some(set) = self.set.clone().filter(|_| !tails.is_empty()) else { return Ok(()) };
@@ -256,7 +256,7 @@ impl Standby {
         tails.iter_mut().skip(self.checkpoint.1).take(count).try_for_each(Tail::checkpoint)?;
         if self.checkpoint.1 == 0 {
             let chunks = Vec::from_iter(tails.iter().map(Tail::beyond_checkpoint));
-            self.journal.replace(&Header { set, has_drafts: false }, &chunks)?;
+            self.wal.replace(&Header { set, has_drafts: false }, &chunks)?;
         }
         self.tails = tails;
         Ok(())
@@ -313,7 +313,7 @@ impl Standby {
             if chunks.is_empty() {
                 break;
             }
-            self.journal.append(&chunks)?;
+            self.wal.append(&chunks)?;
             for chunk in &chunks {
                 let tail = &mut self.tails[chunk.partition as usize];
                 tail.next_segment = Some(chunk.first + chunk.entries.len() as u64);

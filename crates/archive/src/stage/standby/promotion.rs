@@ -24,19 +24,18 @@ impl Standby {
         targets: &[PathBuf],
         meter: &Meter,
     ) -> Result<(), Error> {
-        let (paths, mut journal) = (self.paths(set), Vec::new());
+        let (paths, mut wal) = (self.paths(set), Vec::new());
         if cut.indexes.len() != paths.len() || targets.len() != paths.len() {
             return Err(Error::Inconsistent(format!("the cut does not have {} partitions", paths.len())));
         }
         let mut open = if self.holds(set) { std::mem::take(&mut self.tails) } else { Vec::new() }.into_iter();
         if open.len() == 0 {
-            journal = self.recover()?.filter(|_| self.holds(set)).unwrap_or_default();
+            wal = self.recover()?.filter(|_| self.holds(set)).unwrap_or_default();
         }
         // All tables reach the cut before the first is changed, so that a failing store leaves a usable copy.
         let mut ready = Vec::new();
         for ((partition, index), (path, target)) in (0..).zip(&cut.indexes).zip(paths.iter().zip(targets)) {
-            let mut tail =
-                open.next().or_else(|| Some(Tail::new(partition, self.open_table(path)?, &journal)));
+            let mut tail = open.next().or_else(|| Some(Tail::new(partition, self.open_table(path)?, &wal)));
             if self.disk.exists(target).unwrap_or(false) {
                 continue;
             }

@@ -8,7 +8,7 @@ use engine::partition::maintenance::EntryHeader;
 use engine::time::Timestamp;
 use prost::Message;
 
-use super::journal::Chunk;
+use super::wal::Chunk;
 use crate::link::Heartbeat;
 use crate::listing::Listing;
 use crate::objects::{LogEntry, Segment};
@@ -32,7 +32,7 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    pub(super) fn new(partition: u32, table: StagedTable, journal: &[Chunk]) -> Self {
+    pub(super) fn new(partition: u32, table: StagedTable, wal: &[Chunk]) -> Self {
         let mut tail = Self {
             partition,
             table,
@@ -43,7 +43,7 @@ impl Tail {
             is_at_end: false,
             through: Timestamp::ZERO,
         };
-        journal.iter().filter(|it| it.partition == partition).for_each(|chunk| tail.receive(chunk));
+        wal.iter().filter(|it| it.partition == partition).for_each(|chunk| tail.receive(chunk));
         tail
     }
 
@@ -55,7 +55,7 @@ impl Tail {
         !self.pending.is_empty()
     }
 
-    /// Reads the next segment. The position moves only after the caller has put it in the journal.
+    /// Reads the next segment. The position moves only after the caller has put it in the WAL.
     pub(super) async fn fetch(&mut self, archive: &Archive) -> Result<Option<Chunk>, Error> {
         let (partition, next) = (self.partition, self.index() + 1);
         self.is_at_end = true;
@@ -126,7 +126,7 @@ impl Tail {
         Ok(())
     }
 
-    /// What the journal must keep.
+    /// What the WAL must keep.
     pub(super) fn beyond_checkpoint(&self) -> Chunk {
         Chunk {
             partition: self.partition,

@@ -269,7 +269,7 @@ impl BackupService {
 
     /// Publishes the tables' cut before any request to the store, which may hang.
     fn open_tables(&self, stager: &Stager, call: &Call) -> Tables {
-        let mut standby = Standby::new(Arc::clone(&self.node.platform().disk), self.journal_path(call));
+        let mut standby = Standby::new(Arc::clone(&self.node.platform().disk), self.wal_path(call));
         stager.publish(call, self.inspect_tables(&mut standby, false));
         Tables { standby, descriptor: Default::default(), heartbeat: Default::default(), kept: Vec::new() }
     }
@@ -308,7 +308,7 @@ impl BackupService {
         };
         if let Some(set) = tables.standby.set().filter(|set| set.files != tables.kept) {
             let mut kept = Vec::from_iter(set.files.iter().map(|name| self.standby_dir().join(name)));
-            kept.push(self.journal_path(call));
+            kept.push(self.wal_path(call));
             self.remove_standby_files(call.reserved, &kept);
             tables.kept.clone_from(&set.files);
         }
@@ -356,8 +356,8 @@ impl BackupService {
         Ok(standby.promote((&set, bucket.map(|it| archive_of(&set, it))), cut, &targets, meter).await?)
     }
 
-    fn journal_path(&self, call: &Call) -> PathBuf {
-        self.standby_dir().join(format!("hub-{}-journal", call.reserved))
+    fn wal_path(&self, call: &Call) -> PathBuf {
+        self.standby_dir().join(format!("hub-{}-wal", call.reserved))
     }
 
     fn standby_dir(&self) -> PathBuf {

@@ -15,7 +15,7 @@ use prost::Message;
 use crate::objects::{Descriptor, LogEntry};
 use crate::{Error, frame};
 
-const FRAME_NAME: &str = "standby journal";
+const FRAME_NAME: &str = "standby wal";
 
 /// Identifies one set of a standby's tables.
 #[derive(Clone, PartialEq, Message)]
@@ -26,7 +26,7 @@ pub struct TableSet {
     /// The lineage that they get at a promotion.
     #[prost(uint64, tag = "2")]
     pub lineage: u64,
-    /// By partition, in the journal's directory. Sets of different archives or lineages have different names.
+    /// By partition, in the WAL's directory. Sets of different archives or lineages have different names.
     #[prost(string, repeated, tag = "3")]
     pub files: Vec<String>,
 }
@@ -55,7 +55,7 @@ pub(super) struct Chunk {
 }
 
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct Wal {
     disk: Arc<dyn Disk>,
     pub(super) path: PathBuf,
     /// The end of the last intact frame.
@@ -75,7 +75,7 @@ fn take_frame<M: Message + Default>(bytes: &mut &[u8]) -> Option<M> {
     Some(message)
 }
 
-impl Journal {
+impl Wal {
     pub(super) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
         Self { disk, path, end: 0 }
     }
