@@ -1,6 +1,7 @@
 //! [`archive::Store`] on top of `object_store`, with bounded concurrency, deadlines and classified errors.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use archive::{Error, ListPage, Listed, Store};
@@ -21,6 +22,8 @@ const REQUESTS_MAX: usize = 256;
 /// The most that S3 deletes in one request.
 const DELETE_BATCH: usize = 1_000;
 const CONCURRENT_DELETES: usize = 32;
+/// `object_store` exposes a status only in its message.
+const UNSUPPORTED: [&str; 2] = ["405 Method Not Allowed", "501 Not Implemented"];
 
 /// The client of a cloud store.
 pub(super) trait Remote: ObjectStore + PaginatedListStore {}
@@ -34,6 +37,8 @@ pub(super) struct Adapter {
     listings: Arc<dyn PaginatedListStore>,
     prefix: Path,
     limiter: RequestLimiter,
+    /// Set once the store, or a gateway before it, has rejected the method HEAD.
+    lacks_head: AtomicBool,
     /// Replaces batched deletes.
     pub(super) sas: Option<SasDeleter>,
 }
@@ -54,6 +59,7 @@ impl Adapter {
             store,
             prefix,
             limiter: RequestLimiter::new(REQUESTS_MAX, request_timeout),
+            lacks_head: AtomicBool::new(false),
             sas: None,
         }
     }
@@ -107,7 +113,15 @@ impl Store for Adapter {
                 found => found.map(|_| true),
             }
         };
-        self.request(head).await
+        if !self.lacks_head.load(Ordering::Relaxed) {
+            match self.request(head).await {
+                Err(Error::Unavailable(why)) if UNSUPPORTED.iter().any(|it| why.contains(it)) => {
+                    self.lacks_head.store(true, Ordering::Relaxed);
+                }
+                outcome => return outcome,
+            }
+        }
+        Ok(self.get(path).await?.is_some())
     }
 
     async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
