@@ -18,25 +18,26 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-import grpc
+import grpc  # type: ignore[import-untyped]
 from durabletask import client, task, worker
 
 METADATA = [("taskhub", "orders")]
-ATTEMPTS = 1200
+WAIT_SECONDS = 120
 
 
 def double(_: task.ActivityContext, number: int) -> int:
     return 2 * number
 
 
-def order(context: task.OrchestrationContext, number: int) -> Generator[task.Task[Any], Any, int]:
+def order(context: task.OrchestrationContext, number: int) -> Generator[task.Task[Any], Any, Any]:
     doubled: int = yield context.call_activity(double, input=number)
     return doubled
 
 
 def retry(call: Callable[[], Any]) -> Any:
     """Repeats a call while the hub moves. A start whose answer was lost finds its own instance."""
-    for _ in range(ATTEMPTS):
+    deadline = time.monotonic() + WAIT_SECONDS
+    while time.monotonic() < deadline:
         try:
             return call()
         except grpc.RpcError as error:
@@ -46,7 +47,6 @@ def retry(call: Callable[[], Any]) -> Any:
                 raise
         except subprocess.CalledProcessError:
             pass
-        time.sleep(0.1)
     raise TimeoutError("the hub stayed unavailable")
 
 
@@ -83,11 +83,11 @@ def check(outlast: str, haproxy: str, stack: ExitStack) -> None:
     running = stack.enter_context(worker.TaskHubGrpcWorker(host_address=at["GRPC_LISTEN"], metadata=METADATA))
     running.add_orchestrator(order)
     running.add_activity(double)
-    running.start()
+    running.start()  # type: ignore[no-untyped-call]
     hub, numbers = client.TaskHubGrpcClient(host_address=at["GRPC_LISTEN"], metadata=METADATA), itertools.count()
 
     def verify(number: int) -> None:
-        state = retry(lambda: hub.wait_for_orchestration_completion(f"order-{number}", timeout=120))
+        state = retry(lambda: hub.wait_for_orchestration_completion(f"order-{number}", timeout=WAIT_SECONDS))
         assert state.serialized_output == str(2 * number), state
 
     def place() -> float:
