@@ -443,6 +443,7 @@ pub(crate) const TRANSCRIPTS: &[&str] = &[
     "forks.txt",
     "backups.txt",
     "links.txt",
+    "link-without-store.txt",
     "recoveries.txt",
 ];
 
