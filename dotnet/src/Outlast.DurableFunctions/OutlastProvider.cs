@@ -30,7 +30,11 @@ internal sealed class OutlastProvider(HubConnection connection, OrchestrationSer
 
     public override bool GuaranteesOrderedDelivery => true;
 
-    public override bool SupportsImplicitEntityDeletion => true;
+    /// <summary>
+    /// The server removes empty entities anyway. With this set, an empty classic scheduler forgets that its stopping
+    /// host has suspended it, and continues as new forever.
+    /// </summary>
+    public override bool SupportsImplicitEntityDeletion => false;
 
     public override bool CheckStatusBeforeRaiseEvent => true;
 

@@ -74,9 +74,10 @@ internal sealed class SchedulerState
 
     public static string Wrap(string? state) => Json.Write(new SchedulerState { Exists = state is not null, State = state });
 
-    public static string? Unwrap(string? input) => Json.Read<SchedulerState>(input) switch
+    public static string? Unwrap(string? input, bool isClassic) => Json.Read<SchedulerState>(input) switch
     {
         null or { Exists: false } => null,
+        { Exists: null } when isClassic => null,
         { Exists: true, State: null } => "null",
         var scheduler => scheduler.State,
     };

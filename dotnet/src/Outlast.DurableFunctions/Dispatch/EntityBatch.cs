@@ -30,7 +30,7 @@ internal sealed class EntityBatch : InstanceWorkItem
     /// Reports the operations that were answered, which are a prefix of the batch. The server redelivers the rest,
     /// so the scheduler's own queue and its <c>continue</c> message are dropped.
     /// </summary>
-    public P.EntityBatchResult ToResponse(OrchestrationRuntimeState next, IEnumerable<TaskMessage> messages)
+    public P.EntityBatchResult ToResponse(OrchestrationRuntimeState next, IEnumerable<TaskMessage> messages, bool isClassic)
     {
         if (next.ExecutionCompletedEvent is not null)
         {
@@ -39,7 +39,7 @@ internal sealed class EntityBatch : InstanceWorkItem
         var response = new P.EntityBatchResult
         {
             CompletionToken = CompletionToken,
-            EntityState = SchedulerState.Unwrap(next.ExecutionStartedEvent?.Input),
+            EntityState = SchedulerState.Unwrap(next.ExecutionStartedEvent?.Input, isClassic),
         };
         foreach (var message in messages)
         {

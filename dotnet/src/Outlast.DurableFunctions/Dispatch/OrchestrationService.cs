@@ -142,8 +142,9 @@ internal sealed class OrchestrationService(HubConnection connection, Concurrency
                 await RespondAsync(turn.InstanceId, (node, call) => node.Hub.CompleteOrchestratorTaskAsync(response, call));
                 turn.IsAnswered = true;
                 break;
-            case EntityBatch { IsDeclined: false } batch:
-                var result = batch.ToResponse(newOrchestrationRuntimeState, orchestratorMessages);
+            // A stopping host may have run no operation.
+            case EntityBatch { IsDeclined: false } batch
+                when batch.ToResponse(newOrchestrationRuntimeState, orchestratorMessages, EntityQueue == orchestrations) is { Results.Count: > 0 } result:
                 await RespondAsync(batch.InstanceId, (node, call) => node.Hub.CompleteEntityTaskAsync(result, call));
                 batch.IsAnswered = true;
                 break;
