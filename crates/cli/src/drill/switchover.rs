@@ -7,6 +7,7 @@ use runtime::observe::codes;
 
 use super::cluster::Cluster;
 use super::refused;
+use super::report::GRACE;
 use super::run::Run;
 use crate::failed::Failed;
 
@@ -53,7 +54,7 @@ impl Run<'_> {
 
     async fn switch_to(&mut self, cluster: &Cluster) -> Result<(), Failed> {
         let retried = [&codes::LINK_NOT_READY];
-        let timeout_seconds = u32::try_from(self.plan.options.marks.rto.as_secs().max(30)).ok();
+        let timeout_seconds = u32::try_from(self.plan.options.marks.rto.max(GRACE).as_secs()).ok();
         let request =
             |dry_run| SwitchoverRequest { timeout_seconds, dry_run, ..SwitchoverRequest::default() };
         cluster.send_despite(&retried, api::switch_over(self.hub, &request(true))).await?;

@@ -84,7 +84,7 @@ fn tamper_with_orders(server: &Server) {
     // The others complete without an event, so their start may be unacknowledged.
     let ids = Vec::from_iter(ids.filter(|it| !it.ends_with('9')));
     for (verb, id) in [("restart", ids[0]), ("restart", ids[1]), ("terminate", ids[1])] {
-        run(server, &format!("instance {verb} {id} --hub {hub}"));
+        run(server, &format!("instance {verb} {id} --hub {hub} --yes"));
     }
     run(server, &format!("lease pause-failover {hub} --for 0"));
     client.failed_with(NOT_PASSED);
@@ -105,12 +105,12 @@ fn a_long_fence_rare_uploads_and_a_single_replica_fail_the_recovery_drills() {
     fail("quorum-loss --like orders --rto 10s --rpo 1ms --plant-loss", &[RTO, RPO, LOST]);
     fail("data-loss --like orders --rto 10s --rpo 1s --plant-loss", &[RTO, RPO, LAG, LOST]);
     assert_eq!(run(server, "recovery list")["recoveries"][0]["partitions"][2]["partition"], 2);
+    run(server, "hub create single --partitions 1 --replicas 1");
     // These two recoveries have no configured wait.
-    fail("restore --like orders --rto 1ms --rpo 1s --plant-loss", &[RTO, RPO, LAG, LOST]);
+    fail("restore --like single --rto 1ms --rpo 1s --plant-loss", &[RTO, RPO, LAG, LOST]);
     fail(
-        &format!("switchover --like orders --standby {} --rto 1ms --plant-loss", second.http()),
+        &format!("switchover --like single --standby {} --rto 1ms --plant-loss", second.http()),
         &[RTO, RPO, LOST],
     );
-    run(server, "hub create single --partitions 1 --replicas 1");
     fail("quorum-loss --like single", &[RTO, "failed steps and health errors"]);
 }

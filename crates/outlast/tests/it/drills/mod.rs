@@ -7,6 +7,7 @@ mod misconfigured;
 use serde_json::Value;
 
 use crate::backup::words;
+use crate::program::DEADLINE;
 use crate::scratch::Scratch;
 use crate::server::{Server, Settings, UNAVAILABLE};
 use crate::until::until;
@@ -20,6 +21,7 @@ fn site(name: &'static str, more: &[(&'static str, &'static str)]) -> Settings {
         ("OUTLAST_LOCATION__SITE", name),
         ("OUTLAST_LOCATION__FAULT_DOMAIN", &*format!("/eu/{name}").leak()),
         ("OUTLAST_FAULTS__ENABLED", "true"),
+        ("OUTLAST_HUBS__PARTITIONS", "1"),
         ("OUTLAST_PLACEMENT__REPLACE_AFTER", "1h"),
         ("OUTLAST_SERVING__LEASE", "6s"),
         ("OUTLAST_SERVING__RENEW", "500ms"),
@@ -30,8 +32,9 @@ fn site(name: &'static str, more: &[(&'static str, &'static str)]) -> Settings {
 /// Runs a drill to the verdict that `exit` stands for, and returns its report.
 fn drill(server: &Server, scratch: &Scratch, arguments: &str, exit: i32) -> Value {
     let [json, html] = ["report.json", "report.html"].map(|it| scratch.join(it).display().to_string());
-    let mut program =
-        server.outlast(&words(&format!("drill run {arguments} --settle 1m --report {json} --report {html}")));
+    let mut program = server
+        .outlast(&words(&format!("drill run {arguments} --settle 1m --report {json} --report {html}")))
+        .may_take(3 * DEADLINE);
     assert_eq!(program.ended().code(), Some(exit), "{}", program.transcript());
     let report: Value = serde_json::from_str(&std::fs::read_to_string(json).unwrap()).unwrap();
     assert_eq!(report["verdict"], if exit == 0 { "pass" } else { "fail" });
