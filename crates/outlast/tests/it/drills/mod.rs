@@ -21,7 +21,6 @@ fn site(name: &'static str, more: &[(&'static str, &'static str)]) -> Settings {
         ("OUTLAST_LOCATION__SITE", name),
         ("OUTLAST_LOCATION__FAULT_DOMAIN", &*format!("/eu/{name}").leak()),
         ("OUTLAST_FAULTS__ENABLED", "true"),
-        ("OUTLAST_HUBS__PARTITIONS", "1"),
         ("OUTLAST_PLACEMENT__REPLACE_AFTER", "1h"),
         ("OUTLAST_SERVING__LEASE", "6s"),
         ("OUTLAST_SERVING__RENEW", "500ms"),

@@ -12,7 +12,7 @@ fn setup_handover_and_drills_work_in_sequence() {
     reader.save_files(FIRST_ORCHESTRATION);
     reader.follow("docs/operations/multi-site.md", set_up);
     reader.follow("docs/operations/handover-and-failover.md", hand_over);
-    reader.follow("docs/operations/failure-drills.md", drill);
+    reader.follow("docs/operations/drills.md", drill);
 }
 
 fn set_up(reader: &mut Reader) {

@@ -22,7 +22,11 @@ impl Page {
         let (mut page, mut heading) = (Self::default(), "");
         let mut parts = text.split("```");
         while let (Some(prose), Some(block)) = (parts.next(), parts.next()) {
-            heading = prose.lines().rev().find_map(|line| line.strip_prefix("## ")).unwrap_or(heading);
+            heading = prose
+                .lines()
+                .rev()
+                .find_map(|line| line.strip_prefix("## ").or(line.strip_prefix("### ")))
+                .unwrap_or(heading);
             let (language, code) = block.split_once('\n').expect("code follows the opening fence");
             if language == "sh" {
                 page.commands.extend(code.lines().map(|line| (heading.to_owned(), line.to_owned())));
