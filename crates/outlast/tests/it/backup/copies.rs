@@ -91,7 +91,8 @@ fn one_copy_continues_if_each_was_first_in_a_partition() {
     let remedies = wait_for_loss(&clone, "orders");
 
     bucket.deny("data", &[]);
-    server.poll_json(&words("backup create orders"), |it| it["at"].is_string());
+    crate::until::until_it_is(|| own_archive(&server), |it| *it != shared);
+    wait_for_problem(&server, &Value::Null);
     start(&server, "orders", "later");
     create(&server, "orders");
     assert_eq!(causes(&server), "enabled abandoned forked");
