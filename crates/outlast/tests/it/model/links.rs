@@ -94,7 +94,8 @@ impl World {
         let link = until_with_backoff(|| {
             let link = client.get(LINK);
             if link["role"] == "standby" && link["state"] != "failing_over" {
-                plan = client.get(&format!("{LINK}/failover?without_store={without_store}"));
+                let request = format!("GET {LINK}/failover?without_store={without_store}");
+                plan = client.send(&request, &Value::Null).map_err(|it| it.to_string())?;
                 let request =
                     json!({"plan": plan["plan"], "attest_owner_down": true, "without_store": without_store});
                 client.send(&format!("POST {LINK}/failover"), &request).map_err(|it| it.to_string())?;

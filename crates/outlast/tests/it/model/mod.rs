@@ -86,7 +86,12 @@ fn seeded_operations_agree_with_the_model() {
                     let (topology, began) = (plan.topology, Instant::now());
                     let failure = run_seed(seed, plan);
                     let result = if failure.is_some() { "FAILED" } else { "passed" };
-                    eprintln!("seed {seed} {result} in {:.0?}: {topology:?} {operations:?}", began.elapsed());
+                    // Formatted first, so that a panic in another seed cannot split it.
+                    let line = format!(
+                        "seed {seed} {result} in {:.0?}: {topology:?} {operations:?}\n",
+                        began.elapsed()
+                    );
+                    eprint!("{line}");
                     failures.lock().unwrap().extend(failure.map(|why| format!("seed {seed}: {why:.500}")));
                 }
             });
