@@ -52,6 +52,7 @@ impl Run<'_> {
             self.workload.kill_worker(endpoint);
         }
         self.end_outage().await;
+        self.pin_new_leaders().await?;
         let after = real_hubs::sites(self.cluster).await?;
         for (hub, site) in
             before.iter().filter(|(hub, site)| after.get(*hub).is_some_and(|now| now != *site)).take(20)
@@ -109,6 +110,18 @@ impl Run<'_> {
                     api::move_leader(self.hub, partition.partition, &query),
                 )
                 .await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the pins on the crashed node. It has forgotten them, and would keep passing its leaderships back.
+    async fn pin_new_leaders(&self) -> Result<(), Failed> {
+        for partition in self.cluster.send(api::list_partitions(self.hub)).await?.partitions {
+            if let Some(leader) = partition.leader {
+                let query = MoveLeaderQuery { to: leader.to_string() };
+                // A refusal only slows the audit down.
+                drop(self.cluster.client.send(api::move_leader(self.hub, partition.partition, &query)).await);
+            }
         }
         Ok(())
     }
