@@ -7,24 +7,24 @@ from durabletask.client import TaskHubGrpcClient
 from durabletask.worker import TaskHubGrpcWorker
 
 
-def hello(_, city: str) -> str:
+def say_hello(_, city: str) -> str:
     return f"Hello {city}!"
 
 
-def greet(ctx, cities: list):
+def greet_cities(ctx, cities: list):
     greetings = []
     for city in cities:
-        greetings.append((yield ctx.call_activity(hello, input=city)))
+        greetings.append((yield ctx.call_activity(say_hello, input=city)))
     return greetings
 
 
 def main(address):
     with TaskHubGrpcWorker(host_address=address) as worker:
-        worker.add_orchestrator(greet)
-        worker.add_activity(hello)
+        worker.add_orchestrator(greet_cities)
+        worker.add_activity(say_hello)
         worker.start()
         client = TaskHubGrpcClient(host_address=address)
-        instance = client.schedule_new_orchestration(greet, input=["Tokyo", "Seattle", "London"])
+        instance = client.schedule_new_orchestration(greet_cities, input=["Tokyo", "Seattle", "London"])
         state = client.wait_for_orchestration_completion(instance, timeout=60)
         print("\n".join(json.loads(state.serialized_output)))
 
