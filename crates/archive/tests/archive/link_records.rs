@@ -1,72 +1,22 @@
-//! The records of a takeover without the store, and of a move.
+//! Pruning of a link's ownership records.
 
-use archive::history::{self, Cause, History};
-use archive::link::{Loss, LostRequest, Member, Record, StandbyCut, State};
-use engine::time::Timestamp;
+use archive::link::{LinkStore, Record, State};
 
-fn member(name: &str) -> Member {
-    Member { cluster: name.to_owned(), address: name.to_owned() }
-}
-
-fn active() -> Record {
-    let (owner, standby) = (member("east"), member("west"));
-    Record { owner, standby, lineage: 1, archive: "a".to_owned(), ..Record::default() }.next(State::Active)
-}
-
-fn attest(record: &Record, index: u64) -> Record {
-    let mut cut = StandbyCut { indexes: vec![index], ..StandbyCut::default() };
-    cut.adopted.lineage = 17;
-    record.attest(member("west"), ("a".to_owned(), cut), Timestamp::ZERO)
-}
+use crate::support::{MemoryStore, Objects, wait};
 
 #[test]
-fn a_fence_follows_records_that_the_standby_missed_and_spares_other_links() {
-    let attested = attest(&active(), 9);
-    let fence = active().next(State::Frozen).fence(&attested).unwrap();
-    assert_eq!((fence.number, fence.permits("east", 1), fence.permits("west", 17)), (3, false, true));
-    assert!(fence.contains(&attested.transfers[0]));
-    assert_eq!(Record { owner: member("north"), ..active() }.fence(&attested), None);
-}
-
-#[test]
-fn an_unfinished_takeover_keeps_its_exact_receipt_only_at_the_same_cut() {
-    let decided = attest(&active(), 9).amend(|it| it.lost = Some(0));
-    for (index, is_exact) in [(9, true), (8, false)] {
-        let Record { transfers, standby, .. } = attest(&decided, index);
-        assert_eq!((transfers.len(), transfers[0].from_lineage, standby), (1, 1, member("east")));
-        assert_eq!(transfers[0].note.is_empty(), is_exact);
+fn a_reader_passes_over_pruned_records_but_not_over_lost_ones() {
+    let memory = MemoryStore::with(Objects::new());
+    let (store, joining) =
+        (LinkStore::new(memory.bucket(), "orders"), Record { number: 1, ..Record::default() });
+    let records = std::iter::successors(Some(joining.clone()), |it| Some(it.next(State::Active)));
+    records.take(60).for_each(|record| assert_eq!(wait(store.append(&record)), Ok(true)));
+    let newest = wait(store.read_on(1)).unwrap();
+    wait(store.prune(&newest)).unwrap();
+    assert_eq!((wait(store.append(&joining)), memory.objects().len()), (Ok(false), 50));
+    for known in [1, 10, 11, 60] {
+        assert_eq!(wait(store.read_on(known)).as_ref(), Ok(&newest));
     }
-}
-
-#[test]
-fn a_promotion_yields_only_to_an_owner_that_its_fence_cannot_reach() {
-    let entry = |cause: Cause, cluster: &str, lineage| history::Record {
-        cause: cause.into(),
-        cluster: cluster.to_owned(),
-        lineage,
-        ..history::Record::default()
-    };
-    let moved = active().move_to("s3://new", 0, Timestamp::ZERO);
-    for (last, newest, yields) in [
-        (entry(Cause::Recovered, "east", 2), active(), false),
-        (entry(Cause::Detached, "east", 1), moved, false),
-        (entry(Cause::Detached, "east", 1), active(), true),
-        (entry(Cause::TakenOver, "north", 17), active(), true),
-    ] {
-        let mut history = History::new("orders", entry(Cause::Enabled, "east", 1));
-        history.push(last);
-        history.push(entry(Cause::Promoted, "west", 17));
-        assert_eq!(attest(&active(), 9).is_overtaken(&history, Some(&newest)), yields, "{history:?}");
-    }
-}
-
-#[test]
-fn a_moved_receipt_stays_open_until_the_old_owner_reports() {
-    let attested = attest(&active(), 9);
-    let moved = attested.move_to("s3://new", 40, Timestamp::ZERO).continuation("s3://old").unwrap();
-    let receipt = &moved.transfers[0];
-    assert_eq!((moved.number, receipt.reported(), receipt.location("s3://new")), (41, None, "s3://old"));
-    let loss = Loss { requests: vec![LostRequest::default()], ..Loss::default() };
-    let reported = moved.with_loss(receipt, &loss).unwrap();
-    assert_eq!((reported.transfers[0].reported(), reported.with_loss(receipt, &loss)), (Some(1), None));
+    memory.objects().pop_last();
+    assert_eq!(wait(store.read_on(60)), Err(store.not_found()));
 }

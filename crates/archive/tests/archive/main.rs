@@ -7,7 +7,7 @@ mod damage;
 mod formats;
 mod fuzz;
 mod history;
-mod link_records;
+mod link_fences;
 mod link_records;
 mod restore_points;
 mod standby;
