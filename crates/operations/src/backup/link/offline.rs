@@ -75,6 +75,9 @@ impl BackupService {
         if seen.is_some() {
             warnings.push(format!("The store responds. `outlast link failover {hub}` may lose less."));
         }
+        if let Some(moved) = &link.record.moved {
+            warnings.push(format!("The backup has moved to {}, which may have later writes.", moved.url));
+        }
         if reports.len() < row.nodes.len() {
             warnings.push("A node of this cluster does not respond, and its copy may be newer.".to_owned());
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{FailoverPlan, FailoverRequest, HubLink, LinkState, SCHEMA, SwitchoverRequest};
-use archive::history::{Cause, Histories, History};
+use archive::history::{self, Cause, Histories, History};
 use archive::link::{LinkStore, Member, Record, Request, StandbyCut, State};
 use archive::objects::Descriptor;
 use archive::{Bucket, Error, Timeline, show_time};
@@ -60,6 +60,31 @@ async fn history_of(bucket: &Bucket, hub: &str, record: &Record) -> Result<Histo
     histories.of_archive(archive).cloned().ok_or_else(|| Error::Missing(format!("archives/{archive}")))
 }
 
+/// Sets the record's archive to the owner's newest restorable one in this store. Returns whether that is another.
+pub(super) async fn advance_archive(bucket: &Bucket, hub: &str, record: &mut Record) -> Result<bool, Error> {
+    let (histories, before) = (Histories::load(bucket, hub).await?, record.archive.clone());
+    let later: Vec<&history::Record> = match histories.of_archive(&before) {
+        Some(history) => history.after(&before).collect(),
+        // The link has moved here, and still names an archive in its earlier store.
+        None => histories.all.iter().map(History::head).filter(|it| !it.cause().is_end()).collect(),
+    };
+    for entry in later {
+        let Some((archive, it)) = histories.archives.get(&entry.archive) else { continue };
+        let highest = it.lineage.max(it.recovered_lineage);
+        if it.archive != record.archive
+            && highest >= record.highest_lineage
+            && record.is_owned_by(&it.cluster, it.lineage)
+        {
+            match Timeline::load(archive).await?.cut(None).await {
+                Ok(_) => (record.archive, record.highest_lineage) = (it.archive.clone(), highest),
+                Err(why @ (Error::Unavailable(_) | Error::Denied(_) | Error::Key(_))) => return Err(why),
+                Err(_) => {}
+            }
+        }
+    }
+    Ok(record.archive != before)
+}
+
 /// Fails if the hub's history names an owner that a failover would not stop.
 async fn check_history(bucket: &Bucket, hub: &str, record: &Record) -> Result<(), OperationError> {
     let history = history_of(bucket, hub, record).await?;
@@ -96,7 +121,9 @@ fn check_standby(link: &Link) -> Result<(), OperationError> {
     let (hub, record) = (&link.row.hub, &link.record);
     if let Some(moved) = &record.moved {
         return Err(refused(format!(
-            "the link is still moving to {}; if the owner is gone, run `outlast link failover {hub} --without-store`",
+            "the link is still moving to {0}; repeat the command. If the owner is gone and \
+             `outlast backup list {hub} --from {0}` shows no restore point, run \
+             `outlast link failover {hub} --without-store`",
             moved.url
         )));
     }
@@ -326,6 +353,15 @@ impl BackupService {
     /// The link with the owner's newest restorable archive, which the owner may not have lived to publish.
     async fn link_for_failover(&self, hub: &str) -> Result<Link, OperationError> {
         let mut link = self.current_link(hub).await?;
+        // The new store may have writes that the standby's copy lacks.
+        if link.record.moved.is_some() && link.view.is_none() {
+            let followed = Box::pin(self.follow_move(&link, &link.record)).await;
+            link = self.current_link(hub).await?;
+            // Otherwise the controller was first.
+            if link.record.moved.is_some() {
+                followed?;
+            }
+        }
         check_standby(&link)?;
         let (bucket, record) = (self.stores.bucket(&link.row.url)?, &mut link.record);
         if record.state() == State::FailingOver {
@@ -333,25 +369,7 @@ impl BackupService {
         }
         // Without the key, the standby would take over with less than the store holds.
         self.stores.client(&link.row.url)?.current_key().await?;
-        let histories = Histories::load(&bucket, hub).await?;
-        let later = histories.of_archive(&record.archive).map(|it| it.after(&record.archive));
-        for (archive, it) in
-            Vec::from_iter(later.into_iter().flatten().filter_map(|it| histories.archives.get(&it.archive)))
-        {
-            let highest = it.lineage.max(it.recovered_lineage);
-            if it.archive != record.archive
-                && highest >= record.highest_lineage
-                && record.is_owned_by(&it.cluster, it.lineage)
-            {
-                match Timeline::load(archive).await?.cut(None).await {
-                    Ok(_) => (record.archive, record.highest_lineage) = (it.archive.clone(), highest),
-                    Err(why @ (Error::Unavailable(_) | Error::Denied(_) | Error::Key(_))) => {
-                        return Err(why.into());
-                    }
-                    Err(_) => {}
-                }
-            }
-        }
+        advance_archive(&bucket, hub, record).await?;
         Ok(link)
     }
 

@@ -13,12 +13,15 @@ use procedures::OperationError;
 use runtime::observe::codes;
 use tokio::time::{sleep, timeout};
 
+use super::operations::advance_archive;
+use super::stager::Task;
 use super::{Link, decode_record, observed, refused, with_remedy};
 use crate::admin::check_lock;
 use crate::backup::{BackupService, ObjectStores};
 
 const STORE_WAIT: Duration = Duration::from_secs(15);
 const MOVE_POLL: Duration = Duration::from_millis(200);
+const SNAPSHOT_POLL: Duration = Duration::from_secs(1);
 const MOVE_POLLS: usize = 300;
 /// A link that has moved more often while a cluster was away needs `link create`.
 pub(super) const MOVES_MAX: usize = 16;
@@ -181,12 +184,17 @@ impl BackupService {
             if newest.standby.cluster != link.cluster || newest.state() == State::Ended {
                 return self.step_link(row, LinkStep::Leave(())).await;
             }
-            // The owner publishes its new archive once that is restorable.
-            return if newest.archive == ended.archive {
-                Ok(())
-            } else {
-                self.relocate(row, &to.url, &newest).await
-            };
+            // The owner publishes its new archive once that is restorable, unless it stops first.
+            if newest.archive != ended.archive
+                || advance_archive(&self.stores.bucket(&to.url)?, hub, &mut newest.clone()).await?
+            {
+                return self.relocate(row, &to.url, &newest).await;
+            }
+            if ended.founding().is_none() {
+                self.call_stagers(row, ended, Task::Follow(())).await;
+            }
+            sleep(SNAPSHOT_POLL).await;
+            return Ok(());
         }
         Err(Error::Unavailable(format!(
             "the link has moved to {}, where this cluster does not find it",
