@@ -13,9 +13,9 @@ use engine::partition::maintenance::Operation;
 use futures_util::future::BoxFuture;
 use node::catalog::access::audit_event;
 use procedures::OperationError;
+use runtime::observe::codes;
 use tokio::time::timeout;
 
-use super::operations::ALIVE_WITHIN;
 use super::stager::{Task, best_copy};
 use super::{Link, refused, with_remedy};
 use crate::backup::BackupService;
@@ -44,11 +44,14 @@ impl BackupService {
         Box::pin(async move {
             let known = self.link(hub).await?;
             if !options.discard_copy && Box::pin(self.may_be_last_copy(&known, None)).await {
-                return Err(refused(format!(
-                    "this standby may hold the last copy of task hub {hub:?}: its store shows no restorable backup. \
+                return Err(OperationError::Coded(
+                    &codes::CONFIRMATION_MISSING,
+                    format!(
+                        "this standby may hold the last copy of task hub {hub:?}: its store is unreachable or damaged. \
                      Take over with `outlast link failover {hub} --without-store`, or follow the owner with \
                      `outlast link create {hub} --from URL`. To erase the copy, add --discard-copy"
-                )));
+                    ),
+                ));
             }
             let operation = if options.force { AdminOp::ForceDeleteLink } else { AdminOp::DeleteLink };
             let discarded = if options.discard_copy { "; discard copy" } else { "" };
@@ -119,7 +122,7 @@ impl BackupService {
                     && Box::pin(self.may_be_last_copy(&self.link(hub).await?, Some(node.0))).await
                 {
                     return Err(refused(format!(
-                        "the node may hold the last copy of task hub {hub:?}: its store shows no restorable backup. \
+                        "the node may hold the last copy of task hub {hub:?}: its store is unreachable or damaged. \
                          First run `outlast link failover {hub} --without-store`, or add --force to erase the copy"
                     )));
                 }
@@ -131,12 +134,7 @@ impl BackupService {
     /// Whether nothing is known to remain without the standby's tables on one node, or on all.
     async fn may_be_last_copy(&self, link: &Link, node: Option<u64>) -> bool {
         let Link { row, record, view, .. } = link;
-        let is_recent = |it: Heartbeat| self.now().since(it.at.into()) < ALIVE_WITHIN;
-        if view.is_some()
-            || row.nodes.is_empty()
-            || (!link.is_owner()
-                && self.link_heartbeat(link, &record.owner.cluster).await.is_some_and(is_recent))
-        {
+        if view.is_some() || row.nodes.is_empty() {
             return false;
         }
         let restore_point = async {
@@ -145,6 +143,13 @@ impl BackupService {
         };
         if matches!(timeout(BACKUP_WAIT, Box::pin(restore_point)).await, Ok(Some(_))) {
             return false;
+        }
+        // Even a recent heartbeat may have been the owner's last.
+        if let Some(before) = self.link_heartbeat(link, &record.owner.cluster).await {
+            tokio::time::sleep(Heartbeat::EVERY * 3).await;
+            if self.link_heartbeat(link, &record.owner.cluster).await.is_some_and(|it| it.at != before.at) {
+                return false;
+            }
         }
         let mut reports = self.call_stagers(row, record, Task::Status(())).await;
         reports.retain(|id, _| node.is_some_and(|erased| erased != *id));
