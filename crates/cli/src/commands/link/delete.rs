@@ -39,11 +39,11 @@ impl Delete {
         let Self { name, force, discard_copy, dry_run, consent } = self;
         let link = client.send(api::show_link(&name)).await?;
         match link.role {
-            LinkRole::Owner if force => output::note(
+            LinkRole::Owner if force => global.hint(
                 "warning: without the store, the standby does not learn of this. If it fails over, the hub has two \
                  owners until both reach the store, even with a lease. Tell its operators first",
             ),
-            LinkRole::Standby if force || discard_copy => output::note(
+            LinkRole::Standby if force || discard_copy => global.hint(
                 "warning: if the owner and the store are lost, this cluster has the last copy of the hub",
             ),
             LinkRole::Owner | LinkRole::Standby => {}

@@ -78,12 +78,17 @@ impl Link {
         let client = Client::of(global).waiting(STORE_WAIT);
         match self {
             Self::Create { name, from, archive, no_wait } => {
+                let was_owner =
+                    client.send(api::show_link(&name)).await.is_ok_and(|it| it.role == api::LinkRole::Owner);
                 let link =
                     client.send(api::create_link(&name, &api::CreateLinkRequest { from, archive })).await;
                 let link = link.map_err(|failed| match failed.is(&codes::LINK_REPLACED) {
                     true => failed.not_happened("this cluster has retired its hub and left the link"),
                     false => failed,
                 })?;
+                if was_owner {
+                    global.hint(&format!("another cluster has taken over. Writes that it lacks remain here in the soft-deleted hub {name}-retired-N"));
+                }
                 status::print_link(
                     &if no_wait { link } else { until_ready(&client, &name, global).await? },
                     global,

@@ -121,7 +121,9 @@ impl BackupService {
     async fn link(&self, hub: &str) -> Result<Link, OperationError> {
         let backups = self.node.catalog().backups().await?;
         let Some(row) = backups.links.into_iter().find(|row| row.hub == hub) else {
-            let why = format!("task hub {hub:?} has no link in this cluster");
+            let mut why = format!("task hub {hub:?} has no link in this cluster");
+            let pending = backups.fences.iter().filter(|it| it.hub == hub).map(fences::describe);
+            why.extend(pending.map(|it| format!("; {}: {}", it.code, it.detail)));
             return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
         };
         let record = decode_record(&row.observed.record)?;

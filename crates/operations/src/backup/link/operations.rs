@@ -407,7 +407,7 @@ impl BackupService {
             ));
         }
         warnings.push(match record.lease_wait() {
-            None => "An owner that runs and cannot reach the store keeps serving. Make sure it is down.".to_owned(),
+            None => "An owner that runs and cannot reach the store keeps serving, also after `link delete --force`. Make sure it is down.".to_owned(),
             Some(_) => format!(
                 "The lease does not stop an owner on which `outlast link delete {hub} --force` was run. The hub \
                  would have two owners until that one reaches the store. Check with its operators."

@@ -74,7 +74,7 @@ impl ObjectStores {
                 async { Ok::<_, OperationError>(self.link_store_at(&row.url, hub)?.read_on(known).await?) };
             let late = |_| Err(Error::Unavailable(format!("no response within {STORE_WAIT:?}")).into());
             let remedy = format!(
-                "Only {} shows that the standby has not taken over. If that store is lost, run \
+                "Only {} shows that the standby has not taken over. If you are sure that it has not, run \
                  `outlast link delete {hub} --force`, repeat this command, and then run \
                  `outlast link create {hub} --from {url}` on the standby",
                 row.url
@@ -217,9 +217,22 @@ impl BackupService {
         if row.offline.is_some() {
             return Err(linked());
         }
-        // A new store may have taken the place of the lost one.
-        if row.url == url && !matches!(timeout(STORE_WAIT, store.newest()).await, Ok(Ok(None))) {
-            return if row.reserved == 0 { Err(linked()) } else { Ok(()) };
+        if row.url == url {
+            match timeout(STORE_WAIT, store.newest()).await {
+                // A new store has taken the place of the lost one.
+                Ok(Ok(None)) => {}
+                Ok(Ok(Some(it)))
+                    if it.number < link.record.number && link.record.state() != State::Joining =>
+                {
+                    return Err(refused(format!(
+                        "{url} is an older copy of the link's store; move the owner's backup to a new location with \
+                         `outlast backup enable {hub} --to URL`, and repeat this command with that URL"
+                    )));
+                }
+                _ if row.reserved == 0 => return Err(linked()),
+                Ok(Err(why)) => return Err(why.into()),
+                Ok(Ok(Some(_))) | Err(_) => return Ok(()),
+            }
         }
         self.stores.require_relocation().await?;
         check_lock(&self.node, AdminOp::CreateLink, hub, Some(by)).await?;

@@ -70,6 +70,19 @@ fn state(link: &Link, is_current: bool) -> LinkState {
     }
 }
 
+/// What an operator has yet to do after a failover without the store.
+fn unfinished_takeover(link: &Link, standby_seen: Option<Timestamp>) -> Option<Warning> {
+    let (hub, url) = (&link.view.as_ref().filter(|_| link.row.problem.is_empty())?.name, &link.row.url);
+    if link.row.offline.is_some() {
+        let why = format!(
+            "the hub has no backup and no standby, and its old owner is not fenced, until {url} returns"
+        );
+        return Some(warning(&codes::LINK_UNFENCED, why));
+    }
+    let why = format!("no standby is seen; run `outlast link create {hub} --from {url}` on another cluster");
+    (link.record.lacks_standby() && standby_seen.is_none()).then(|| warning(&codes::LINK_DEGRADED, why))
+}
+
 /// What is known of the standby's tables.
 #[derive(Default)]
 struct StandbyView {
@@ -201,7 +214,8 @@ impl BackupService {
             entries_behind: behind,
             peer_seen_at: peer_seen.map(show_time),
             progress: download.map(|transferred| progress(transferred, Duration::ZERO)),
-            problem: problem
+            problem: unfinished_takeover(link, seen)
+                .or(problem)
                 .or(silent.or(replaced).or(late).map(|cause| warning(&codes::LINK_DEGRADED, cause))),
             warnings: link.fences.iter().map(fences::describe).collect(),
             aborted: Some(record.request.aborted.clone()).filter(|why| !why.is_empty()),
@@ -223,6 +237,7 @@ impl BackupService {
             };
             let mut receipt = LinkReceipt { partitions: partitions(&transfer.cut), ..summary(hub, transfer) };
             let url = transfer.location(&link.row.url);
+            let retired = format!("An old owner that has stepped down keeps its state as {hub}-retired-N.");
             let requests = match transfer.reported() {
                 Some(0) => Vec::new(),
                 Some(_) => {
@@ -231,13 +246,13 @@ impl BackupService {
                         .requests
                 }
                 None if link.fences.iter().any(|it| it.url == url) => {
-                    receipt.note =
-                        Some("The loss is unknown until the old owner and its store return.".to_owned());
+                    receipt.note = Some(format!("The loss is unknown without the old store. {retired}"));
                     Vec::new()
                 }
                 None => {
-                    receipt.note =
-                        Some("The old owner has not returned, so more requests may be lost.".to_owned());
+                    receipt.note = Some(format!(
+                        "The old owner has not returned or could not report, so more requests may be lost. {retired}"
+                    ));
                     let list = async {
                         let (archive, _) =
                             self.stores.bucket(url).ok()?.open(&transfer.archive).await.ok()?;

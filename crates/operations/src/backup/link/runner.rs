@@ -18,7 +18,7 @@ use super::fences::FenceJob;
 use super::host::NodeHost;
 use super::monitor::Monitor;
 use super::stager::{Task, best_cut};
-use super::{Link, refused};
+use super::{Link, refused, with_remedy};
 use crate::backup::{BackupService, is_in_use};
 
 /// The pause between rounds while ownership is moving, and otherwise.
@@ -128,7 +128,7 @@ impl Job for LinkJob {
             });
             let outcome =
                 assignment.and(Box::pin(advance(service, &mut self.controller, link, read.is_none())).await);
-            let is_busy = outcome.map_err(|error| JobError(error.record()))?;
+            let is_busy = outcome.map_err(|error| JobError(with_lost_store_remedy(error, link).record()))?;
             self.read = read.or(Some((link.record.number, now)));
             let pause = if link.view.is_none() { FOLLOW_PAUSE } else { PAUSE };
             Ok(Next::Pause(if is_busy { BUSY_PAUSE } else { pause }))
@@ -146,6 +146,22 @@ impl Job for LinkJob {
             }
         })
     }
+}
+
+fn with_lost_store_remedy(error: OperationError, link: &Link) -> OperationError {
+    if !matches!(error, OperationError::Archive(archive::Error::Unavailable(_))) {
+        return error;
+    }
+    let hub = &link.row.hub;
+    let remedy = match link.view {
+        Some(_) => {
+            format!("If the store is lost, `outlast backup enable {hub} --to URL` gives the next steps")
+        }
+        None => {
+            format!("If the store is lost with the owner, run `outlast link failover {hub} --without-store`")
+        }
+    };
+    with_remedy(error, &remedy)
 }
 
 fn read_every(service: &BackupService, Link { record, view, .. }: &Link) -> Duration {
