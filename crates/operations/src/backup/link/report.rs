@@ -21,6 +21,8 @@ const STORE_WAIT: Duration = Duration::from_secs(2);
 /// A cluster whose last heartbeat is older has missed one.
 const OVERDUE: Duration = Heartbeat::IDLE_EVERY.saturating_add(Duration::from_secs(2));
 const REPLACED: &str = "the owner has started a new archive, from which the standby is building a new copy";
+const AT_DAMAGE: &str = "Wait for the standby to resynchronise from a new snapshot, which a running owner takes. \
+    If the owner is gone, review `outlast link failover HUB --dry-run`.";
 const RECEIPT_WAIT: Duration = Duration::from_secs(20);
 
 pub(super) fn partitions(cut: &StandbyCut) -> Vec<LinkPartition> {
@@ -81,6 +83,20 @@ fn unfinished_takeover(link: &Link, standby_seen: Option<Timestamp>) -> Option<W
     }
     let why = format!("no standby is seen; run `outlast link create {hub} --from {url}` on another cluster");
     (link.record.lacks_standby() && standby_seen.is_none()).then(|| warning(&codes::LINK_DEGRADED, why))
+}
+
+/// Puts a backup error in the terms of a link.
+fn advise(problem: Warning, state: State, is_gate_closed: bool) -> Warning {
+    match state {
+        State::Active if is_gate_closed => warning(
+            &codes::LINK_UNCONFIRMED,
+            format!("this node does not serve the task hub: {}", problem.detail),
+        ),
+        State::Active if problem.code == codes::BACKUP_DAMAGED.id => {
+            Warning { next: AT_DAMAGE.to_owned(), ..problem }
+        }
+        _ => problem,
+    }
 }
 
 /// What is known of the standby's tables.
@@ -186,6 +202,11 @@ impl BackupService {
                 through.max(indexes.iter().enumerate().map(|(at, index)| owner.confirms(at, *index)).min());
         }
         let (lag, problem) = (through.map(|at| now.since(at)), recorded(&row.problem).or(problem));
+        let hub = link.view.as_ref().filter(|_| link.is_owner()).and_then(|it| self.node.open_hub_of(it.id));
+        let is_closed = hub.is_some_and(|hub| !hub.gate().is_open());
+        let is_blocked = is_closed || row.problem.starts_with(codes::BACKUP_STORE_UNAVAILABLE.id);
+        let is_following = is_following && !is_blocked && seen.is_none_or(|at| now.since(at) <= OVERDUE);
+        let problem = problem.map(|it| advise(it, record.state(), is_closed));
         let behind = owner.map(|owner| {
             owner.indexes.iter().zip(&indexes).map(|(has, held)| has.saturating_sub(*held)).sum::<u64>()
         });
