@@ -53,7 +53,7 @@ impl NodeApi {
         }));
         warnings.extend(recovering_warning(node));
         warnings.extend(clock_wrong(node));
-        warnings.extend(of_queue(node.queued()));
+        warnings.extend(of_queue(node.queued(), &views));
         let nodes = node.catalog().cached();
         let absent = node.absent(&nodes.nodes);
         warnings.extend(nodes.nodes.iter().filter_map(|node| silent(node, &absent)));

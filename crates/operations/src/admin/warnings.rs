@@ -294,7 +294,7 @@ fn work_of(count: usize, kind: Kind, name: &str, version: &str) -> String {
 }
 
 /// Warns about a broken write queue and queued writes with an unknown outcome.
-pub fn of_queue(queued: &Queued) -> Vec<Warning> {
+pub fn of_queue(queued: &Queued, hubs: &[HubView]) -> Vec<Warning> {
     let broken = queued.fault().map(|error| warning(&codes::QUEUE_BROKEN, error.to_string()));
     let numbers: Vec<String> = queued.undecided().iter().map(ToString::to_string).collect();
     let to_warning = || {
@@ -303,7 +303,17 @@ pub fn of_queue(queued: &Queued) -> Vec<Warning> {
             format!("queued writes with an unknown outcome on this node: {}", numbers.join(", ")),
         )
     };
-    broken.into_iter().chain((!numbers.is_empty()).then(to_warning)).collect()
+    let mut writes = queued.list();
+    writes.retain(|(_, write, _)| write.ended.is_none());
+    // A failover or a restore has renamed the hub, and its successor never receives them.
+    let stranded = hubs.iter().filter_map(|hub| {
+        let count = writes.iter().filter(|(_, it, _)| it.hub == hub.id.0 && it.hub_name != hub.name).count();
+        let detail =
+            format!("{count} queued writes on this node belong to {}, which was superseded", hub.name);
+        let next = "Find them with `outlast node queued list`, send them again if needed, and drop them.";
+        (count > 0).then(|| Warning { next: next.to_owned(), ..warning(&codes::QUEUED_REFUSED, detail) })
+    });
+    broken.into_iter().chain((!numbers.is_empty()).then(to_warning)).chain(stranded).collect()
 }
 
 /// A notice that names the hubs without backup. It does not affect health.

@@ -9,8 +9,8 @@ const ROOT_ENTRIES_MAX: usize = 20;
 const BLOB_BYTES_MAX: u64 = 1 << 20;
 /// Allowed file extensions. A new one needs review.
 const EXTENSIONS: &[&str] = &[
-    "cfg",
     "bin",
+    "cfg",
     "cs",
     "csproj",
     "css",

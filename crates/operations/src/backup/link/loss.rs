@@ -79,8 +79,17 @@ impl BackupService {
             let note = "The old owner had started a new archive, and none of its writes are listed. ";
             Loss { note: note.to_owned(), ..Loss::default() }
         };
+        if !loss.note.is_empty() {
+            loss.note += &format!(
+                "The old owner keeps its data in a deleted hub {:.44}-retired-N, which `outlast hub undelete` makes readable. ",
+                view.name
+            );
+        }
         if !queued.unchecked.is_empty() {
-            loss.note += &format!("The write queues of {} could not be read.", queued.unchecked.join(", "));
+            loss.note += &format!(
+                "The write queues of {} could not be read; run `outlast node queued list` there.",
+                queued.unchecked.join(", ")
+            );
         }
         loss.requests.extend(queued.requests);
         sort_by_time(&mut loss.requests);

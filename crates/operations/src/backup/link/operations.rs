@@ -403,7 +403,7 @@ impl BackupService {
         let seen = self.link_heartbeat(link, &record.owner.cluster).await.map(|it| Timestamp::from(it.at));
         if seen.is_some_and(|at| self.now().since(at) < ALIVE_WITHIN) {
             warnings.push(format!(
-                "The owner was running seconds ago. `outlast link switchover {hub}` loses nothing."
+                "The owner was running seconds ago. While the link is ready, `outlast link switchover {hub}` loses nothing."
             ));
         }
         warnings.push(match record.lease_wait() {

@@ -67,6 +67,8 @@ pub(super) struct Scan {
     kept: Vec<Span>,
     /// The keys so far, each with its archive.
     seen: BTreeMap<Key, String>,
+    /// The instances that the replay would start.
+    started: BTreeSet<String>,
     pub(super) spool: Spool,
     pub(super) found: Vec<Found>,
     pub(super) receipt: ReplayReceipt,
@@ -91,7 +93,16 @@ impl Scan {
         };
         let positions = request.options.positions.iter().map(parse).collect::<Result<_, _>>()?;
         let receipt = ReplayReceipt { archive: archive.to_owned(), ..ReplayReceipt::default() };
-        Ok(Self { request, positions, kept, seen: BTreeMap::new(), spool, found: Vec::new(), receipt })
+        Ok(Self {
+            request,
+            positions,
+            kept,
+            seen: BTreeMap::new(),
+            started: BTreeSet::new(),
+            spool,
+            found: Vec::new(),
+            receipt,
+        })
     }
 
     fn is_wanted(&self, (log, index): (&str, u64), at: Timestamp, id: &str) -> bool {
@@ -130,10 +141,15 @@ impl Scan {
         };
         if !if options.kinds.is_empty() { DEFAULT_KINDS } else { &options.kinds }.contains(&kind) {
             self.receipt.other_kinds += 1;
+            if matches!(kind, ReplayKind::Terminate | ReplayKind::Purge) && self.started.remove(&text) {
+                self.receipt.warnings.push(format!(
+                    "the replay starts {text:?}, but leaves out its later {word} at {position}"
+                ));
+            }
             return Ok(());
         }
-        if applied.is_none() && self.receipt.warnings.is_empty() {
-            self.receipt.warnings.push(UNVERIFIED.to_owned());
+        if applied.is_none() && self.receipt.warnings.first().is_none_or(|it| it != UNVERIFIED) {
+            self.receipt.warnings.insert(0, UNVERIFIED.to_owned());
         }
         let (outcome, error, spooled) = match (!is_present).then(|| self.keep(command, scan.table.as_mut())) {
             None => (ReplayOutcome::Present, None, (0, 0)),
@@ -141,6 +157,9 @@ impl Scan {
             Some(Err(why)) if why.is_damage() => (ReplayOutcome::Refused, Some(why.to_string()), (0, 0)),
             Some(Err(why)) => return Err(why.into()),
         };
+        if (kind, outcome) == (ReplayKind::Start, ReplayOutcome::Pending) {
+            self.started.insert(text.clone());
+        }
         let listed = ReplayedCommand { position, at: time, kind, id: text, name, outcome, error };
         self.found.push(Found { at, id, key, spooled, listed });
         Ok(())
