@@ -90,7 +90,7 @@ pub(crate) async fn execute(
             Ok(Ok(_))
         ) {
             on_progress(&format!(
-                "warning: {} is still cleaning up; see `outlast drill show {id}`",
+                "warning: {} is still cleaning up, and may wait for a node, a site or the store; see `outlast health show`",
                 cluster.url
             ));
         }

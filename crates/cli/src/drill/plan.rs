@@ -207,7 +207,10 @@ impl Plan {
     pub(crate) fn scratch_settings(&self) -> String {
         self.template.as_ref().map_or_else(
             || "the defaults for new hubs".to_owned(),
-            |it| format!("like {} (partitions: {}, replicas: {})", it.name, it.partitions, it.replicas),
+            |it| {
+                let replicas = (self.others.len() + 1).min(it.replicas as usize);
+                format!("like {} (partitions: {}, replicas: {replicas})", it.name, it.partitions)
+            },
         )
     }
 

@@ -49,7 +49,14 @@ pub(super) struct Status {
 
 /// `None` if the node does not reply.
 pub(super) async fn call(node: &Node, to: NodeId, call: Call) -> Option<Status> {
-    let wait = if matches!(call, Call::Inject(..)) { INJECT_WAIT } else { REPLY_WAIT };
+    let wait = match &call {
+        // Each replica's log is read back from the WAL, one after the other.
+        Call::Inject(_, FaultEffect::Pause { partitions, .. }) => {
+            INJECT_WAIT + Duration::from_secs(partitions.len() as u64)
+        }
+        Call::Inject(..) => INJECT_WAIT,
+        Call::Status | Call::Stop(_) | Call::Abort(_) => REPLY_WAIT,
+    };
     CALL.call(node.gateway(), to, &call, wait).await
 }
 

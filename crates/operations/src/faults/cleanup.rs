@@ -75,14 +75,14 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
     if drill.is_running() {
         return Ok(());
     }
-    let mut are_hubs_back = true;
+    // A failed node cannot confirm the stop, which holds up only the last step.
+    let (mut are_hubs_back, mut stopped) = (true, Ok(()));
     for fault in &all.faults {
         if fault.drill == drill.id {
-            let is_active = fault.is_active(node.now());
-            let stopped = if is_active { Box::pin(stop(node, fault.id, CALLER)).await } else { Ok(()) };
-            // Real hubs do not wait for a failed node to confirm the stop.
+            if fault.is_active(node.now()) {
+                stopped = Box::pin(stop(node, fault.id, CALLER)).await.and(stopped);
+            }
             are_hubs_back &= Box::pin(failback::advance(node, fault, CALLER)).await?;
-            stopped?;
         }
     }
     let backups = node.catalog().backups().await?;
@@ -112,6 +112,7 @@ async fn advance(stores: &ObjectStores, all: &Drills, drill: &Drill) -> Result<(
         }
         tracing::warn!(code = codes::BACKUP_STORE_UNAVAILABLE.id, url = drill.store, %error, "cannot delete the backup of a drill");
     }
+    stopped?;
     if are_hubs_back {
         record(node, DrillStep::Cleaned(drill.id), CALLER).await?;
     }

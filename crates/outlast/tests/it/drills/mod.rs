@@ -22,6 +22,8 @@ fn site(name: &'static str, more: &[(&'static str, &'static str)]) -> Settings {
         ("OUTLAST_LOCATION__FAULT_DOMAIN", &*format!("/eu/{name}").leak()),
         ("OUTLAST_FAULTS__ENABLED", "true"),
         ("OUTLAST_PLACEMENT__REPLACE_AFTER", "1h"),
+        // Closing a replica reads a whole segment.
+        ("OUTLAST_STORAGE__SEGMENT_BYTES", "1MiB"),
         ("OUTLAST_SERVING__LEASE", "6s"),
         ("OUTLAST_SERVING__RENEW", "500ms"),
     ];
