@@ -21,7 +21,7 @@ pub enum OperationError {
     #[error("{0}")]
     RestoreRefused(String),
     /// Another cluster has taken over the hub of this name.
-    #[error("another cluster was restored from the backup of task hub {0:?} and has taken it over")]
+    #[error("another cluster has restored task hub {0:?} or was linked to it, and has taken it over")]
     Superseded(String),
     /// Any other failure, with its error code and message.
     #[error("{1}")]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api::Warning;
 use archive::Error;
-use archive::history::{self, Cause, LINK_CLAIMANT};
+use archive::history::{self, Cause, History, LINK_CLAIMANT};
 use archive::link::{LinkStore, Moved, Record, State, Transfer};
 use archive::objects::Claim;
 use engine::catalog::HubView;
@@ -115,16 +115,51 @@ impl Attempt<'_> {
         }
     }
 
-    /// Freezes this cluster's hub permanently, because another owner was recorded first.
+    /// The store in which the hub continues, and its history there. A later link may have moved it to another cluster.
+    async fn continuation(&self) -> Result<Option<(String, History)>, OperationError> {
+        let PendingFence { hub, since, .. } = self.fence;
+        let (prefix, mut hubs) = (format!("{hub:.44}-retired-"), self.service.node.catalog().hubs().await?);
+        hubs.retain(|it| {
+            it.deleted
+                .map_or(it.name == *hub, |at| it.name.starts_with(&prefix) && at > Timestamp::from(*since))
+        });
+        let last = hubs.into_iter().max_by_key(|it| it.id.0).map(|it| (it.backup.url, it.backup.archive));
+        let found = self
+            .link()
+            .await?
+            .filter(|it| it.view.is_none())
+            .map(|it| (it.row.url, it.record.archive))
+            .or(last);
+        let Some((url, archive)) = found.filter(|(url, _)| !url.is_empty() && *url != self.fence.url) else {
+            return Ok(None);
+        };
+        let history = self.service.stores.histories(&url, hub).await?.of_archive(&archive).cloned();
+        Ok(Some((url, history.ok_or_else(|| Error::Missing(format!("archives/{archive}")))?)))
+    }
+
+    /// Freezes the hub permanently, wherever it is by now, because another owner was recorded first.
     async fn yield_hub(&self) -> Result<bool, OperationError> {
         let (service, code) = (self.service, &codes::HUB_SUPERSEDED);
         if self.view().await?.is_some() {
             let (_, hub) = Box::pin(service.node.current_hub(&self.fence.hub)).await?;
             hub.maintain_all(&Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
+        } else {
+            let rival = &self.own.standby.cluster;
+            // If both clusters have had the hub since, only one branch is left.
+            let Some((url, history)) = self.continuation().await?.filter(|(_, it)| !it.involves(rival))
+            else {
+                return Ok(true);
+            };
+            // That owner is out of reach, so the warning must stay.
+            if history.head().cause() == Cause::Detached {
+                return Ok(false);
+            }
+            let (archive, _) = service.stores.bucket(&url)?.open(&history.head().archive).await?;
+            archive.supersede(&Claim { by: rival.clone(), at: service.now().into() }).await?;
         }
         tracing::error!(code = code.id, hub = self.fence.hub, url = self.fence.url, "{}", code.title);
         // A link that this hub has started elsewhere would report a healthy owner.
-        match self.link().await?.filter(|it| it.is_owner() && it.record.state() != State::Ended) {
+        match self.link().await?.filter(|it| it.record.state() != State::Ended) {
             Some(link) if link.row.offline.is_some() => {
                 service.step_link(&link.row, LinkStep::Abandon(())).await?
             }
@@ -146,8 +181,7 @@ impl Attempt<'_> {
             return Ok(true);
         }
         if newest.owner.cluster != *me {
-            let is_superseded = view.is_some_and(|it| it.lineage().0 <= newest.lineage);
-            return if is_superseded { self.yield_hub().await } else { Ok(true) };
+            return self.yield_to_standby(view.as_ref(), newest.lineage).await;
         }
         if newest.state() != State::Ended {
             // Discovery re-enters the link.
@@ -158,12 +192,30 @@ impl Attempt<'_> {
             }
         }
         let histories = stores.histories(url, hub).await?;
-        let last =
-            histories.of_archive(&newest.archive).and_then(|it| it.owners().rfind(|it| it.cluster == *me));
-        if let Some(view) = view.filter(|_| last.is_some_and(|it| it.cause() != Cause::Detached)) {
-            stores.record_ownership(&view, url, None).await?;
+        let Some(mut history) = histories.of_archive(&newest.archive).cloned() else { return Ok(true) };
+        // The ownership watcher covers a hub that is still backed up here.
+        if history.owners().rfind(|it| it.cluster == *me).is_none_or(|it| it.cause() == Cause::Detached)
+            || view.as_ref().is_some_and(|it| it.backup.url == *url)
+            || (view.is_none() && self.continuation().await?.is_none())
+        {
+            return Ok(true);
         }
-        Ok(true)
+        if history.head().cluster != *me || history.claim.is_some() {
+            return self.yield_to_standby(view.as_ref(), newest.next_lineage()).await;
+        }
+        history.push(history.head().followed_by(Cause::Detached, self.service.now()));
+        Ok(history.save(&stores.bucket(url)?).await?)
+    }
+
+    /// Yields, unless this cluster has since taken the hub back from the standby, whose hub has this lineage.
+    async fn yield_to_standby(&self, view: Option<&HubView>, lineage: u64) -> Result<bool, OperationError> {
+        if let Some(view) = view.filter(|it| it.lineage().0 > lineage)
+            && (view.origin.as_ref().is_some_and(|it| it.supersedes || it.url == self.fence.url)
+                || self.continuation().await?.is_some_and(|(_, it)| it.involves(&self.own.standby.cluster)))
+        {
+            return Ok(true);
+        }
+        self.yield_hub().await
     }
 
     /// After a promotion: enters it wherever the old owner looks, which is elsewhere if that has moved the link.
