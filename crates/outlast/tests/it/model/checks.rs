@@ -163,7 +163,15 @@ impl World {
         let is_shadowed =
             self.history.branches.iter().any(|it| it.archive != point.archive && it.live.contains(&point.at));
         let is_fork = self.history.forks.iter().any(|it| it.archive == point.archive);
-        if is_shadowed || is_fork || self.check_source(&json!({"at": at}), live) != point.archive {
+        // A later branch may have been live already, and no other archive stands in for a damaged one.
+        let mut later = self.history.branches.iter().skip_while(|it| it.archive != point.archive).skip(1);
+        let may_be_damaged =
+            point.at >= self.history.of(&point.archive).live.end && later.any(|it| it.is_disturbed);
+        if is_shadowed
+            || is_fork
+            || may_be_damaged
+            || self.check_source(&json!({"at": at}), live) != point.archive
+        {
             self.check_source(&json!({"at": at, "archive": point.archive}), live);
         }
     }
