@@ -22,8 +22,10 @@ fn is_successor(view: &HubView, entry: &SupersededName) -> bool {
 
 fn warning(view: &HubView, entry: &SupersededName) -> Option<(&'static Code, String)> {
     let SupersededName { name, url, archive, .. } = entry;
-    let is_declared =
-        view.origin.as_ref().is_some_and(|it| it.supersedes || it.rehearsal || view.backup.link.is_some());
+    let is_declared = view
+        .origin
+        .as_ref()
+        .is_some_and(|it| it.supersedes || it.attested || it.rehearsal || view.backup.link.is_some());
     (is_successor(view, entry) && !is_declared).then(|| {
         let cause = format!(
             "another cluster took over {name:?}, and this is a separate hub of that name; delete it, or take the other \
@@ -61,6 +63,17 @@ impl ObjectStores {
         let known = catalog.backups.superseded.iter().find(|it| it.name == entry.name);
         if known.map_or(!is_free, |it| *it != entry && it.hub <= hub) {
             self.node.catalog().commit_step(Command::SetSuperseded(entry), None).await?;
+        }
+        Ok(())
+    }
+
+    /// Forgets the other owner of a name, because a link is bringing its hub back.
+    pub(in crate::backup) async fn forget_owner(&self, name: &str) -> Result<(), OperationError> {
+        let entries = self.node.catalog().backups().await?.superseded;
+        let known = entries.into_iter().find(|it| it.name == name);
+        if let Some(entry) = known {
+            let cleared = SupersededName { archive: String::new(), ..entry };
+            self.node.catalog().commit_step(Command::SetSuperseded(cleared), None).await?;
         }
         Ok(())
     }

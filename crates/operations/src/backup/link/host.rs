@@ -98,6 +98,7 @@ impl NodeHost<'_> {
         let origin = Origin { lineage, url: row.url.clone(), archive, cut, attested, ..Origin::default() };
         let hub = self.fit(hub).await?;
         let promotion = Promotion { hub, origin, adopted, founders, keep_days, lease_ms: record.lease_ms };
+        self.service.stores.forget_owner(&row.hub).await?;
         self.service.step_link(row, LinkStep::Promote(Box::new(promotion))).await?;
         let kind = if transfer.is_failover() { "failover" } else { "switchover" };
         self.service.node.metrics().links.count_transfer(&row.hub, kind);
