@@ -85,7 +85,9 @@ impl SlowStore {
                     objects.extend((!is_taken).then(|| (key.to_owned(), Bytes::from(content))));
                     (!is_taken).then(Bytes::new)
                 }
-                _ => Some(Bytes::from_static(b"<DeleteResult></DeleteResult>")),
+                _ => Some(Bytes::from_static(
+                    b"<DeleteResult><Deleted><Key>any</Key></Deleted></DeleteResult>",
+                )),
             };
             let (status, body) =
                 body.map_or((if method == "PUT" { 412 } else { 404 }, Bytes::new()), |it| (200, it));
