@@ -18,6 +18,8 @@ const LOAD_FOR: Duration = Duration::from_secs(20);
 /// The longest period of a link's regular requests.
 const IDLE_FOR: Duration = Duration::from_secs(60);
 const STORE_LATENCY: Duration = Duration::from_millis(20);
+/// Until the owner's first heartbeat, a new standby's lag is the age of the backup.
+const WARM_UP: Duration = Duration::from_secs(3);
 const SAMPLE_EVERY: Duration = Duration::from_millis(70);
 
 pub(crate) async fn run() -> anyhow::Result<String> {
@@ -45,6 +47,7 @@ async fn idle() -> anyhow::Result<String> {
     lists::fill(&owner, 1).await?;
     owner.run_json(&["backup", "enable", "default", "--to", URL])?;
     standby.run_json(&["link", "create", "default", "--from", URL])?;
+    tokio::time::sleep(WARM_UP).await;
     let (began, mut lags) = (Instant::now(), Vec::new());
     while began.elapsed() < LOAD_FOR {
         lags.push(sample(&standby).await?);
@@ -68,6 +71,7 @@ fn percentiles(mut lags: Vec<u64>) -> String {
 
 async fn lag(owner: &Server, standby: &Server) -> anyhow::Result<String> {
     let (client, _worker) = (Client::new(&owner.grpc)?, worker(owner, Protocol::Published).start()?);
+    tokio::time::sleep(WARM_UP).await;
     let (began, mut lags, mut sequences) = (Instant::now(), Vec::new(), 0);
     while began.elapsed() < LOAD_FOR {
         let client = client.clone();
