@@ -19,8 +19,9 @@ use crate::backup::{BackupService, is_in_use};
 
 const DISCOVER_EVERY: Duration = Duration::from_secs(3);
 
-/// For each hub without a link, the location's request marker when its records were last read.
-type Checked = BTreeMap<HubId, Option<Bytes>>;
+/// For each hub without a link, its backup generation and the location's request marker when its records were last
+/// read. The generation reveals a link that the hub has entered and left between two rounds.
+type Checked = BTreeMap<HubId, (u64, Option<Bytes>)>;
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     let spec = JobSpec::on_leader("link discovery").when(is_in_use);
@@ -60,9 +61,10 @@ impl BackupService {
             let Ok(bucket) = self.stores.bucket(&url) else { continue };
             let Ok(marker) = pending_request(&bucket, &backups.cluster).await else { continue };
             for hub in &hubs {
-                if hub.backup.url == url && checked.get(&hub.id) != Some(&marker) {
+                let seen = (hub.backup.generation, marker.clone());
+                if hub.backup.url == url && checked.get(&hub.id) != Some(&seen) {
                     let accepted = self.accept_link(hub, &backups.cluster).await;
-                    checked.extend(accepted.is_ok().then(|| (hub.id, marker.clone())));
+                    checked.extend(accepted.is_ok().then_some((hub.id, seen)));
                     outcome = outcome.and(accepted);
                 }
             }
