@@ -2,7 +2,7 @@
 //!
 //! Survivors write their receipt to each store, and every node polls for a receipt that expels it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +26,12 @@ pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
     let node = stores.node();
     let dir = DataDir { disk: &node.platform().disk, path: &node.config().node.data_dir };
     let Ok(Some(me)) = dir.identity().read() else { return };
-    let announcer = Announcer { stores: Arc::clone(stores), me, receipt: dir.receipt().ok().flatten() };
+    let announcer = Announcer {
+        stores: Arc::clone(stores),
+        me,
+        receipt: dir.receipt().ok().flatten(),
+        due: BTreeMap::new(),
+    };
     let spec = JobSpec::on_every_node("cluster recovery announcer").when(|it| !locations(it).is_empty());
     spec.spawn(node, tasks, &announcer, std::convert::identity);
 }
@@ -36,14 +41,20 @@ struct Announcer {
     stores: Arc<ObjectStores>,
     me: NodeRecord,
     receipt: Option<ClusterRecovery>,
+    /// Monotonic time of the next exchange with each location. A new location is due at once.
+    due: BTreeMap<String, Duration>,
 }
 
 impl Job for Announcer {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
             let node = self.stores.node();
-            let urls = locations(&node.catalog().cached());
+            let (urls, now) = (locations(&node.catalog().cached()), node.platform().clock.monotonic());
+            self.due.retain(|_, due| now < *due);
             for url in urls {
+                if self.due.contains_key(&url) {
+                    continue;
+                }
                 match exchange(&self.stores, &url, &self.me, self.receipt.as_ref()).await {
                     Ok(true) => {
                         FrameHandler::removed(&**node.gateway());
@@ -55,8 +66,9 @@ impl Job for Announcer {
                     }
                     Ok(false) | Err(_) => {}
                 }
+                self.due.insert(url, now + POLL_EVERY);
             }
-            Ok(Next::Pause(POLL_EVERY))
+            Ok(Next::Poll(self.due.values().min().map_or(POLL_EVERY, |due| due.saturating_sub(now))))
         })
     }
 }
