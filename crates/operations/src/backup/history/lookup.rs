@@ -107,7 +107,7 @@ impl HubHistory {
             all.retain(|it| it.founding(only).is_some());
             unreadable.retain(|id, _| id == only);
         } else if all.iter().any(is_ours) {
-            all.retain(is_ours);
+            keep_with_predecessors(all, &is_ours);
         } else if all.windows(2).any(|pair| pair[0].head().cluster != pair[1].head().cluster) {
             let show = |it: &Record| {
                 format!("{} (cluster {}, started {})", it.archive, it.cluster, show_time(it.time()))
@@ -222,9 +222,49 @@ impl HubHistory {
     }
 }
 
+/// Keeps our histories, and before them those of the hubs that their founders had under the name until then.
+fn keep_with_predecessors(all: &mut Vec<History>, is_ours: &dyn Fn(&History) -> bool) {
+    let mut others: Vec<History>;
+    (*all, others) = std::mem::take(all).into_iter().partition(|it| is_ours(it));
+    let precedes = |earlier: &History, later: &History| {
+        let first = &later.records[0];
+        earlier.head().cluster == first.cluster && earlier.records[0].time() <= first.time()
+    };
+    while let Some(index) = others.iter().rposition(|it| all.iter().any(|later| precedes(it, later))) {
+        all.insert(0, others.remove(index));
+    }
+}
+
 async fn intact_ranges(archive: &Archive) -> Result<Vec<RestoreRange>, Error> {
     match async { Timeline::load(archive).await?.ranges().await }.await {
         Err(error) if error.is_damage() => Ok(Vec::new()),
         ranges => ranges,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_new_owner_keeps_the_earlier_hubs_of_the_old_one() {
+        let record = |archive: &str, cluster: &str, seconds: u64| Record {
+            archive: archive.to_owned(),
+            cluster: cluster.to_owned(),
+            at: Timestamp::ZERO.plus(Duration::from_secs(seconds)).into(),
+            ..Record::default()
+        };
+        let firsts = [
+            record("moved", "east", 2),
+            record("earlier", "east", 1),
+            record("later", "east", 4),
+            record("unrelated", "north", 1),
+        ];
+        let mut all = Vec::from(firsts.map(|it| History::new("orders", it)));
+        all[0].push(record("promoted", "west", 3));
+        keep_with_predecessors(&mut all, &|it| it.involves("west"));
+        assert_eq!(Vec::from_iter(all.iter().map(|it| it.id.as_str())), ["earlier", "moved"]);
     }
 }
