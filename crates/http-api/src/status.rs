@@ -111,7 +111,12 @@ impl NodeApi {
             let described = self.backup().ok()?.links_within(SOON);
             tokio::time::timeout(SOON * 2, described).await.ok()?.ok()
         };
-        let (status, links) = tokio::join!(biased; self.status(), fail_fast::around(Duration::ZERO, links));
+        let fences =
+            async { tokio::time::timeout(SOON, self.backup().ok()?.fence_warnings()).await.ok()?.ok() };
+        let both = fail_fast::around(Duration::ZERO, async { tokio::join!(biased; links, fences) });
+        let (mut status, (links, fences)) = tokio::join!(biased; self.status(), Box::pin(both));
+        // Not warnings, because nothing can clear them if the store is gone for good.
+        status.notices.extend(fences.into_iter().flatten());
         NodeStatus { links: links.unwrap_or_default(), ..status }
     }
 
