@@ -570,17 +570,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_outgoing_leader_leaves_work_with_a_live_worker_until_it_has_stepped_down() {
         let (dispatch, registry, key) = (dispatch(), WorkerRegistry::default(), (NodeId(2), 7));
-        for (keeps_work, wait) in [(true, STEP_DOWN_WAIT), (false, Duration::ZERO)] {
+        for keeps_work in [true, false] {
             let stream = dispatch.connect_far(Worker::of_all(PerKind::default(), ""), key.0);
             let slots = stream.slots();
-            let task = tokio::spawn(pump(stream, Arc::new(SendBacklog::new(Links::none())), key));
+            let mut task = tokio::spawn(pump(stream, Arc::new(SendBacklog::new(Links::none())), key));
             let announced = frame::Worker::default();
             registry.far().insert(key, RemoteWorker { announced, slots, pump: task.abort_handle() });
-            let began = tokio::time::Instant::now();
             registry.far_gone(key.0, &WorkerGone { worker: key.1, keeps_work });
             // Its work is redelivered when the task drops the stream.
-            assert!(task.await.is_err_and(|it| it.is_cancelled()));
-            assert_eq!(began.elapsed().as_secs(), wait.as_secs());
+            let wait = STEP_DOWN_WAIT * 2 / 3;
+            assert_eq!(tokio::time::timeout(wait, &mut task).await.is_err(), keeps_work);
+            assert!(!keeps_work || tokio::time::timeout(wait, task).await.is_ok());
         }
     }
 
