@@ -208,6 +208,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::PARTITION_NOT_FOUND, StatusCode::NOT_FOUND),
     (&codes::STALE_WORK_ITEM, StatusCode::CONFLICT),
     (&codes::RESET_POINT_INVALID, StatusCode::CONFLICT),
+    (&codes::EVENT_DROPPED, StatusCode::CONFLICT),
     (&codes::RESET_LOSES_EVENTS, StatusCode::CONFLICT),
     (&codes::REWIND_IMPOSSIBLE, StatusCode::CONFLICT),
     (&codes::UNAVAILABLE, StatusCode::SERVICE_UNAVAILABLE),
