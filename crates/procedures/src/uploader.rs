@@ -310,7 +310,9 @@ impl<'a, H: Host> Uploader<'a, H> {
             return Err(error);
         }
         let (progress, is_forked) = (&status.state.progress, error.code() == &codes::BACKUP_FORKED);
-        if matches!(error, OperationError::Archive(Error::Forked(_))) {
+        if matches!(error, OperationError::Archive(Error::Forked(_)))
+            && !archive::mutants::active("only-claims-fence")
+        {
             self.host.propose(Operation::Freeze(fork_reason(&status.state.config.archive))).await?;
             return Ok(());
         }

@@ -142,7 +142,7 @@ impl ObjectStores {
             }
             // The evidence comes last, so that another node or attempt still finds it until all are frozen.
             compared.sort_by_key(|it| it.0);
-            if compared.last().is_some_and(|it| it.0) {
+            if compared.last().is_some_and(|it| it.0) && !archive::mutants::active("only-claims-fence") {
                 for (_, hub, all) in &compared {
                     if let Some(first) = all.first() {
                         hub.maintain_all(&Operation::Freeze(fork_reason(&first.archive.id))).await?;
