@@ -251,7 +251,7 @@ impl Attempt<'_> {
                 url.clone_from(&to.url);
                 continue;
             }
-            if !self.link().await?.is_some_and(|it| it.row.url == url) {
+            if self.link().await?.is_none_or(|it| it.row.url != url) {
                 next = self.ending(next, transfer).await?;
             }
             return Ok(store.append(&next).await? && self.conclude((&store, &url), &next, transfer).await?);

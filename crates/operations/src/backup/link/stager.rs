@@ -245,16 +245,16 @@ impl BackupService {
         };
         let interrupt = async {
             // Repeatedly, because other tasks may be ahead in the queue.
-            while matches!(call.task, Some(Task::Inspect(()) | Task::Promote(_))) {
+            loop {
                 stager.interrupt.notify_waiters();
                 tokio::time::sleep(INTERRUPT_EVERY).await;
             }
-            std::future::pending::<()>().await;
         };
+        let is_urgent = matches!(call.task, Some(Task::Inspect(()) | Task::Promote(_)));
         let mut slot = tokio::select! {
             biased;
             slot = timeout(wait_max, Arc::clone(&stager.tables).lock_owned()) => slot.ok()?,
-            () = interrupt => return None,
+            () = interrupt, if is_urgent => return None,
         };
         let (service, stager, call) = (Arc::clone(self), Arc::clone(stager), call.clone());
         let work = async move || {
