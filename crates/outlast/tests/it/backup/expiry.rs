@@ -19,7 +19,7 @@ fn backdate<M: prost::Message + Default>(store: &Path, file: &Path, time: fn(&mu
     let path = file.strip_prefix(store).unwrap().to_str().unwrap();
     let mut object: M = frame::open(path, &std::fs::read(file).unwrap()).unwrap();
     let at = time(&mut object);
-    *at = Timestamp::from(*at).minus(Duration::from_hours(8 * 24)).into();
+    *at = Timestamp::from(*at).minus(Duration::from_secs(8 * 24 * 60 * 60)).into();
     std::fs::write(file, frame::seal(path, 5, &object.encode_to_vec())).unwrap();
 }
 
