@@ -19,7 +19,7 @@ impl Node {
             }
             open.keys().any(|other| other.eq_ignore_ascii_case(name))
         };
-        if !has_other_spelling {
+        if !has_other_spelling && !self.may_have_unopened_spelling(name) {
             // A standby has no hub open, and would create one under the other spelling.
             return Box::pin(self.respell_linked(name)).await;
         }
@@ -31,6 +31,12 @@ impl Node {
             [] => Box::pin(self.respell_linked(name)).await?,
             _ => None,
         })
+    }
+
+    /// A node accepts calls before it has opened its hubs. A standalone node can always ask its catalog.
+    fn may_have_unopened_spelling(&self, name: &str) -> bool {
+        let is_respelt = |other: &str| other != name && other.eq_ignore_ascii_case(name);
+        !self.is_one_of_several() || self.catalog.cached().hubs.iter().any(|hub| is_respelt(&hub.name))
     }
 }
 
@@ -63,6 +69,9 @@ mod tests {
         node.hubs.write().unwrap().insert("retired".to_owned(), still_open);
         assert_eq!(node.respell_hub("Retired").await, Ok(Some("retired".to_owned())));
         node.hubs.write().unwrap().remove("retired");
+
+        until(async || node.catalog().cached().hubs.iter().any(|it| it.name == "orders")).await;
+        assert!(node.may_have_unopened_spelling("Orders") && !node.may_have_unopened_spelling("orders"));
         member.end(&net).await;
         net.cable.unplug();
     }
