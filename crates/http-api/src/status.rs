@@ -115,7 +115,7 @@ impl NodeApi {
             async { tokio::time::timeout(SOON, self.backup().ok()?.fence_warnings()).await.ok()?.ok() };
         let both = fail_fast::around(Duration::ZERO, async { tokio::join!(biased; links, fences) });
         let (mut status, (links, fences)) = tokio::join!(biased; self.status(), Box::pin(both));
-        // Not warnings, because nothing can clear them if the store is gone for good.
+        // Not warnings, because nothing can clear them if the store is permanently lost.
         status.notices.extend(fences.into_iter().flatten());
         NodeStatus { links: links.unwrap_or_default(), ..status }
     }
