@@ -41,6 +41,7 @@ fn hand_over(reader: &mut Reader) {
 
 fn drill(reader: &mut Reader) {
     wait_until_ready(reader, "east");
+    reader.skip_to("Check first");
     reader.section("Check first");
     reader.kill("west");
     wait_for_owner(reader.server("east"), "east");

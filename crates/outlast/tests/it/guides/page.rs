@@ -1,6 +1,7 @@
 //! Extracts the files and commands of a Markdown page.
 //!
-//! Each line of an `sh` block is a command. Any other block that starts with `# NAME` is a file.
+//! Each line of an `sh` block is a command, as is each line after a `$` prompt in a `console` block. Any other block
+//! that starts with `# NAME` is a file.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -28,8 +29,10 @@ impl Page {
                 .find_map(|line| line.strip_prefix("## ").or(line.strip_prefix("### ")))
                 .unwrap_or(heading);
             let (language, code) = block.split_once('\n').expect("code follows the opening fence");
-            if language == "sh" {
-                page.commands.extend(code.lines().map(|line| (heading.to_owned(), line.to_owned())));
+            if matches!(language, "sh" | "console") {
+                let prompt = if language == "sh" { "" } else { "$ " };
+                let typed = code.lines().filter_map(|line| line.strip_prefix(prompt));
+                page.commands.extend(typed.map(|line| (heading.to_owned(), line.to_owned())));
             } else if let Some((name, contents)) = code.strip_prefix("# ").and_then(|it| it.split_once('\n'))
             {
                 page.files.push((name.to_owned(), contents.to_owned()));

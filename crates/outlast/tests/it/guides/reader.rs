@@ -62,6 +62,12 @@ impl Reader {
         assert!(self.page.commands.is_empty(), "{path}: not run: {:?}", self.page.commands);
     }
 
+    /// Drops the commands before this heading, for a page whose earlier examples need another cluster.
+    pub(super) fn skip_to(&mut self, heading: &str) {
+        let start = self.page.commands.iter().position(|(section, _)| section == heading);
+        self.page.commands.drain(..start.expect("the section has commands"));
+    }
+
     /// Runs the next section that has commands, which must have this heading.
     pub(super) fn section(&mut self, heading: &str) {
         let count = self.page.commands.iter().take_while(|(section, _)| section == heading).count();
