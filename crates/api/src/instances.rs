@@ -325,7 +325,7 @@ pub struct Failure {
 pub struct InstanceList {
     /// Version of the response format.
     pub schema: u32,
-    /// Sorted by ID within each partition.
+    /// In the order that `sort` selects.
     pub instances: Vec<Instance>,
     /// Staleness of the data, if it was read from a local replica.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -463,6 +463,12 @@ pub struct InstanceQuery {
     pub updated_before: Option<String>,
     /// Only instances that are not sub-orchestrations.
     pub roots: Option<bool>,
+    /// Only failed, held or stuck instances with this cause: an `id` from the list of causes.
+    #[param(pattern = "^[0-9a-f]{16}$")]
+    pub cause: Option<String>,
+    /// Order of a list. Defaults to `id`.
+    #[param(inline)]
+    pub sort: Option<InstanceSort>,
     /// Include inputs, outputs and custom statuses.
     #[serde(default)]
     #[param(required = false)]
@@ -473,6 +479,19 @@ pub struct InstanceQuery {
     /// The `next` value of the previous page, requested with the same filters.
     pub cursor: Option<String>,
 }
+
+/// The order of a list of instances.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum InstanceSort {
+    /// By partition, then by ID.
+    #[default]
+    Id,
+    /// By creation time across all partitions, newest first.
+    Newest,
+}
+
+keywords!(InstanceSort { Id: "id", Newest: "newest" });
 
 /// Options for waiting on an instance.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]

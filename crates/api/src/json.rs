@@ -5,6 +5,32 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 
+/// Replaces the `\uXXXX` escapes of printable characters in JSON text, or in the start of one.
+///
+/// The value, its key order and its numbers stay the same. Control characters, and those that reorder or break
+/// a line, stay escaped.
+pub fn readable_json(text: &str) -> String {
+    let (mut readable, mut rest) = (String::with_capacity(text.len()), text);
+    while let Some((before, escape)) = rest.find('\\').map(|at| rest.split_at(at)) {
+        readable.push_str(before);
+        let unit = |at: usize| u16::from_str_radix(escape.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
+        let decoded = char::decode_utf16([0, 6].into_iter().map_while(unit)).next().and_then(Result::ok);
+        let is_printable =
+            |it: &char| !it.is_control() && !matches!(it, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let length = if let Some(letter) = decoded.filter(is_printable) {
+            readable.extend(matches!(letter, '"' | '\\').then_some('\\'));
+            readable.push(letter);
+            6 * letter.len_utf16()
+        } else {
+            let kept = if escape.starts_with(r"\\") { r"\\" } else { r"\" };
+            readable.push_str(kept);
+            kept.len()
+        };
+        rest = escape.split_at(length).1;
+    }
+    readable + rest
+}
+
 /// Accepts `8.0` as well as `8`, because JSON does not distinguish them.
 pub(crate) fn whole_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
     let Some(number) = Option::<Number>::deserialize(from)? else { return Ok(None) };
@@ -110,6 +136,14 @@ mod tests {
     use serde_json::{from_str, from_value, json};
 
     use crate::*;
+
+    #[test]
+    fn readable_json_keeps_the_value() {
+        assert_eq!(readable_json(r#""J\u00fcrgen \ud83d\ude00 \u0022""#), r#""Jürgen 😀 \"""#);
+        for kept in [r#""\\u00fc \n \u001b \u202e \ud83d x""#, r#""cut \u00"#, r"\ü\"] {
+            assert_eq!(readable_json(kept), kept);
+        }
+    }
 
     #[test]
     fn responses_tolerate_additions_that_requests_reject() {

@@ -44,6 +44,7 @@ mod session;
 mod shell;
 mod singletons;
 mod specification;
+mod steps;
 mod upgrade;
 
 pub use access::*;
@@ -59,6 +60,7 @@ pub use faults::*;
 pub use health::*;
 pub use hubs::*;
 pub use instances::*;
+pub use json::readable_json;
 pub use keyword::is_keyword;
 pub use leases::*;
 pub use limits::*;
@@ -76,6 +78,7 @@ pub use session::*;
 pub use shell::shell_word;
 pub use singletons::*;
 pub use specification::*;
+pub use steps::*;
 pub use upgrade::*;
 
 /// The value of the `schema` field in responses.
@@ -110,6 +113,7 @@ pub fn operations() -> Vec<Operation> {
         session::operations(),
         singletons::operations(),
         specification::operations(),
+        steps::operations(),
         upgrade::operations(),
     ]
     .concat()

@@ -14,6 +14,8 @@ use crate::{AsOf, InstanceQuery, Status};
 operations! {
     /// Counts matching instances. Ignores `limit` and `values`.
     fn count_instances(hub: &str) -> InstanceCount = GET "/api/v1/hubs/{hub}/instance-count", query: InstanceQuery;
+    /// Groups the matching failed, held and stuck instances by cause.
+    fn list_causes(hub: &str) -> CauseList = GET "/api/v1/hubs/{hub}/instance-causes", query: InstanceQuery;
     /// Applies an action to the next `limit` matching instances, or previews it.
     fn act_on_instances(hub: &str) -> BulkResult =
         POST "/api/v1/hubs/{hub}/instance-actions", query: InstanceQuery, body: BulkRequest;
@@ -32,6 +34,68 @@ pub struct InstanceCount {
     /// Pass as `cursor` to count the rest. Absent when the count is complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+}
+
+/// The causes in the part of a hub that one request searched.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct CauseList {
+    /// Version of the response format.
+    pub schema: u32,
+    /// Most frequent first.
+    pub causes: Vec<Cause>,
+    /// Staleness of the data, if it was read from a local replica.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<AsOf>,
+    /// Pass as `cursor` to search the rest. Absent when the counts are complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+impl CauseList {
+    /// Adds the response to the next request.
+    pub fn merge(&mut self, page: Self) {
+        self.causes.extend(page.causes);
+        self.causes.sort_by(|a, b| (&a.id, &b.last_at).cmp(&(&b.id, &a.last_at)));
+        self.causes.dedup_by(|other, kept| {
+            if other.id == kept.id {
+                kept.count += other.count;
+                kept.roots += other.roots;
+                kept.first_at = kept.first_at.as_str().min(other.first_at.as_str()).to_owned();
+            }
+            other.id == kept.id
+        });
+        self.causes.sort_by_key(|it| std::cmp::Reverse(it.count));
+        (self.schema, self.next) = (page.schema, page.next);
+        self.as_of = self.as_of.take().or(page.as_of);
+    }
+}
+
+/// Instances of one orchestration with the same error, apart from the IDs and numbers in its message.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[schema(as = InstanceCause)]
+pub struct Cause {
+    /// Pass as `cause` to list, count or repair these instances.
+    pub id: String,
+    /// `failed`, `held` or `stuck`.
+    pub status: String,
+    /// Orchestration name.
+    pub name: String,
+    /// Error type. Empty for held and stuck instances.
+    pub error_type: String,
+    /// Start of the error message or reason, with `*` for the parts that may vary.
+    pub message: String,
+    /// Number of instances.
+    pub count: u64,
+    /// How many of them are not sub-orchestrations. A bulk rewind applies only to those.
+    pub roots: u64,
+    /// Earliest end or last change among them.
+    pub first_at: String,
+    /// Latest end or last change among them.
+    pub last_at: String,
+    /// ID of the latest instance.
+    pub example: String,
+    /// The bulk action that retries them once the cause is fixed.
+    pub repair: BulkAction,
 }
 
 /// An operation that can be applied by filter.
