@@ -51,7 +51,7 @@ impl Node {
 
     /// The linked hub whose name differs from `name` only in case, unless a hub or link has exactly that name.
     pub(crate) async fn respell_linked(&self, name: &str) -> Result<Option<String>, Unavailable> {
-        if self.is_one_of_several() && self.catalog.cached().cluster_settings.backup_generation == 0 {
+        if self.is_one_of_several() && self.catalog.cluster_settings().await?.backup_generation == 0 {
             return Ok(None);
         }
         let mut links = self.catalog.backups().await?.links;

@@ -12,31 +12,22 @@ impl Node {
     /// An exact match always wins. It may be deleted, or not yet open on this node, so only the catalog can
     /// rule it out. Authorize the caller for the returned name.
     pub async fn respell_hub(&self, name: &str) -> Result<Option<String>, Unavailable> {
-        let has_other_spelling = {
-            let open = self.hubs.read().unwrap_or_else(PoisonError::into_inner);
-            if open.contains_key(name) {
-                return Ok(None);
-            }
-            open.keys().any(|other| other.eq_ignore_ascii_case(name))
-        };
-        if !has_other_spelling && !self.may_have_unopened_spelling(name) {
-            // A standby has no hub open, and would create one under the other spelling.
-            return Box::pin(self.respell_linked(name)).await;
+        if self.hubs.read().unwrap_or_else(PoisonError::into_inner).contains_key(name) {
+            return Ok(None);
         }
+        Box::pin(self.respell_from_catalog(name)).await
+    }
+
+    /// The cached layout will not do: it is empty after a restart, and lacks a hub that was just created.
+    async fn respell_from_catalog(&self, name: &str) -> Result<Option<String>, Unavailable> {
         let mut hubs = self.catalog.unless_older(self.catalog.hubs()).await?;
         hubs.retain(|hub| hub.name == name || hub.deleted.is_none() && hub.name.eq_ignore_ascii_case(name));
         Ok(match hubs.as_slice() {
             [only] if only.name != name => Some(only.name.clone()),
-            // A switchover has retired the hub, and this node has not closed it yet.
-            [] => Box::pin(self.respell_linked(name)).await?,
+            // A standby has no such hub, and would create one under the other spelling.
+            [] => self.respell_linked(name).await?,
             _ => None,
         })
-    }
-
-    /// A node accepts calls before it has opened its hubs. A standalone node can always ask its catalog.
-    fn may_have_unopened_spelling(&self, name: &str) -> bool {
-        let is_respelt = |other: &str| other != name && other.eq_ignore_ascii_case(name);
-        !self.is_one_of_several() || self.catalog.cached().hubs.iter().any(|hub| is_respelt(&hub.name))
     }
 }
 
@@ -49,7 +40,7 @@ mod tests {
     use crate::testing::cluster::{Net, start, until};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_linked_hub_keeps_its_spelling_between_retirement_and_closing() {
+    async fn a_linked_hub_keeps_its_spelling_until_it_is_closed_and_just_after_a_restart() {
         let net = Net::new();
         let member = start(&net, 1, SimDisk::new(1)).await;
         let node = &member.node;
@@ -70,8 +61,14 @@ mod tests {
         assert_eq!(node.respell_hub("Retired").await, Ok(Some("retired".to_owned())));
         node.hubs.write().unwrap().remove("retired");
 
-        until(async || node.catalog().cached().hubs.iter().any(|it| it.name == "orders")).await;
-        assert!(node.may_have_unopened_spelling("Orders") && !node.may_have_unopened_spelling("orders"));
+        let member = start(&net, 1, member.end(&net).await).await;
+        for (typed, stored) in [("Orders", "orders"), ("Retired", "retired")] {
+            let answer = async || {
+                let spelling = member.node.respell_hub(typed).await;
+                spelling.inspect(|it| assert_eq!(it.as_deref(), Some(stored))).is_ok()
+            };
+            until(answer).await;
+        }
         member.end(&net).await;
         net.cable.unplug();
     }
