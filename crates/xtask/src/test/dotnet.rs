@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use super::tally::Tally;
+use super::tally::{Reason, Tally};
 use super::tools::Tool;
 use super::{LIMIT, build, sdks};
 use crate::process::{Program, program};
@@ -80,8 +80,12 @@ fn count(tally: &mut Tally, tests: Program) -> Result<()> {
         println!("{line}");
         if let Some((name, _)) = line.strip_prefix("  Failed ").and_then(|rest| rest.rsplit_once(" [")) {
             failed.push(name.to_owned());
+            tally.reasons.push(Reason::default());
         } else if let Some((_, rest)) = line.split_once(", Passed:") {
             passed += rest.split(',').next().and_then(|it| it.trim().parse::<u64>().ok()).unwrap_or(0);
+        }
+        if let Some(reason) = tally.reasons.last_mut() {
+            reason.push(line);
         }
     })?;
     let is_complete = !failed.is_empty() || (status.success() && passed > 0);
@@ -110,9 +114,10 @@ mod tests {
     #[test]
     fn all_projects_are_counted_and_a_crash_or_an_empty_run_fails() {
         let good = "Passed!  - Failed:     0, Passed:    12, Skipped:     0";
-        let bad = "  Failed A.B(c: [1]) [26 ms]\nFailed!  - Failed:     1, Passed:     2, Skipped:     0";
+        let bad = "  Failed A.B(c: [1]) [26 ms]\nwhy\nFailed!  - Failed:     1, Passed:     2, Skipped:     0";
         let mut tally = Tally::default();
         count(&mut tally, prints(&format!("{good}\n{bad}"), 1)).unwrap();
+        assert_eq!(tally.reasons.remove(0).to_string(), "  Failed A.B(c: [1]) [26 ms]\nwhy\n");
         assert_eq!(tally, Tally { passed: 14, failures: vec!["A.B(c: [1])".into()], ..Tally::default() });
         assert!(count(&mut tally, prints(good, 1)).is_err());
         assert!(count(&mut tally, prints("", 0)).is_err());

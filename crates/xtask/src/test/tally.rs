@@ -38,9 +38,9 @@ pub(super) struct Reason {
 }
 
 impl Reason {
-    fn push(&mut self, line: &str) {
-        // The list of failed tests follows.
-        self.is_complete |= line == "failures:";
+    pub(super) fn push(&mut self, line: &str) {
+        // The summary of Cargo or .NET follows.
+        self.is_complete |= line == "failures:" || line.starts_with("Failed!");
         if self.is_complete || line.is_empty() {
             return;
         }
