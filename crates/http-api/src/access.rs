@@ -31,8 +31,26 @@ use super::route_table::{Route, declare_routes, route};
 use super::stale_reads::AgeMax;
 use super::stale_reads::ReadMode;
 
-/// Actor names that the audit log reserves for loopback callers, nodes, the cluster and the join token.
-const RESERVED_NAMES: [&str; 4] = ["local", "node", "outlast", "join-token"];
+/// The audit log's names for loopback callers, nodes, the join token and the cluster's own actions.
+const RESERVED_NAMES: [&str; 10] = [
+    "local",
+    "node",
+    "outlast",
+    "join-token",
+    "bootstrap",
+    "cluster-recover",
+    "data_loss_handler",
+    "drill_cleanup",
+    "drill_guard",
+    "quorum_loss_wait",
+];
+
+/// Whether a caller without a stored credential can have this name.
+fn is_reserved(name: &str) -> bool {
+    RESERVED_NAMES.contains(&name)
+        || runtime::oidc::person(name).is_some()
+        || name.strip_prefix("service.").is_some_and(catalog::is_hub_name)
+}
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -75,8 +93,11 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
     if new.roles.len() > ROLES.len() {
         return Err(Problem::new(&codes::BODY_INVALID, "a role is named more than once"));
     }
-    if RESERVED_NAMES.contains(&new.name.as_str()) {
-        let detail = format!("the name {:?} is reserved by the audit log; choose another", new.name);
+    if is_reserved(&new.name) {
+        let detail = format!(
+            "the name {:?} is reserved by the audit log for another caller; choose another",
+            new.name
+        );
         return Err(Problem::new(&codes::BODY_INVALID, detail));
     }
     if new.app.as_deref() == Some("") {
@@ -183,15 +204,29 @@ async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Pro
 )]
 async fn approve(State(app): State<App>, NumberPath(number): NumberPath) -> Result<StatusCode, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    let approve = audited(app.caller()?.name(), Command::Approve(Approve { number }));
-    match app.api.change_access(approve).await? {
-        Reply::Refused(Refusal::NotFound) => {
-            let detail = format!("approval request {number} does not exist or has expired");
-            Err(Problem::new(&codes::APPROVAL_IMPOSSIBLE, detail))
+    let caller = app.caller()?;
+    if let Some(providers) = app.api.access().oidc.get() {
+        let waiting = app.node()?.catalog().approvals().await?;
+        let request = waiting.iter().find(|it| it.number == number).ok_or_else(|| no_request(number))?;
+        if let Some(why) =
+            providers.approval_conflict(&request.by, caller.name()).filter(|_| request.by != caller.name())
+        {
+            return Err(Problem::new(&codes::APPROVAL_IMPOSSIBLE, why));
         }
+    }
+    let approve = audited(caller.name(), Command::Approve(Approve { number }));
+    match app.api.change_access(approve).await? {
+        Reply::Refused(Refusal::NotFound) => Err(no_request(number)),
         Reply::Refused(refusal) => Err(Problem::new(barred(refusal), refusal.to_string())),
         _ => Ok(StatusCode::NO_CONTENT),
     }
+}
+
+fn no_request(number: u64) -> Problem {
+    Problem::new(
+        &codes::APPROVAL_IMPOSSIBLE,
+        format!("approval request {number} does not exist or has expired"),
+    )
 }
 
 /// Lists audit events.

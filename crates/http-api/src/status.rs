@@ -47,7 +47,7 @@ impl NodeApi {
         };
         warnings.extend(unknown_hubs(&self.config, &views));
         warnings.extend(removed(node));
-        let oidc_failure = self.access().oidc.get().and_then(runtime::oidc::Provider::failure);
+        let oidc_failure = self.access().oidc.get().and_then(runtime::oidc::Providers::failure);
         warnings.extend(oidc_failure.map(|why| {
             warning(&codes::OIDC_UNAVAILABLE, format!("cannot fetch the OIDC provider's keys: {why}"))
         }));

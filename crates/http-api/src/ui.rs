@@ -16,7 +16,7 @@ use http::{HeaderValue, header};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use ingress::auth::ClientConnection;
-use runtime::oidc::Provider;
+use runtime::oidc::{Provider, Providers};
 
 use super::{App, NodeApi, guard};
 
@@ -57,7 +57,7 @@ async fn serve(State(host): State<InProcessHost>, request: Request) -> Response 
 impl InProcessHost {
     fn oidc(&self) -> Result<&Provider, &'static str> {
         let provider = self.connection.as_ref().and_then(|it| it.authenticator.access.oidc.get());
-        provider.ok_or("OIDC is not configured for this address")
+        provider.map(Providers::for_explorer).ok_or("OIDC is not configured for this address")
     }
 }
 

@@ -295,7 +295,7 @@ impl Authenticators {
         let (disk, clock) = (Arc::clone(&platform.disk), Arc::clone(&platform.clock));
         let certificates = config.tls.as_ref().map(|tls| Certificates::open(tls, disk, clock));
         let certificates = certificates.transpose().map_err(Error::Tls)?.map(Arc::new);
-        if let Some(provider) = runtime::oidc::Provider::new(&config.oidc, &platform.disk) {
+        if let Some(provider) = runtime::oidc::Providers::new(config, &platform.disk) {
             access.oidc.get_or_init(|| provider);
         }
         let failures = Arc::default();
@@ -334,11 +334,9 @@ impl Authenticators {
                 metrics.certificates.ends(Certificate::Clients, certificates.ends());
             })
         });
-        tasks.spawn("OIDC keys", &authenticator.access, |access, task| async move {
-            if let Some(provider) = access.oidc.get() {
-                provider.follow_keys(&task).await;
-            }
-        });
+        if let Some(providers) = authenticator.access.oidc.get() {
+            providers.spawn(tasks);
+        }
         authenticator.access.spawn(node, tasks);
     }
 }

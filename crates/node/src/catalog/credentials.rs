@@ -14,7 +14,7 @@ use engine::time::Timestamp;
 use futures_util::future::join;
 use partition::messages::Unavailable;
 use platform::Clock;
-use runtime::oidc::{Provider, TokenError};
+use runtime::oidc::{Providers, TokenError};
 use runtime::tasks::{Supervisor, Task};
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::sync::{Mutex, watch};
@@ -76,7 +76,7 @@ pub struct Access {
     /// The node's clock, so that credentials expire in cluster time.
     pub clock: OnceLock<Arc<dyn Clock>>,
     /// Set at startup if OIDC is configured.
-    pub oidc: OnceLock<Provider>,
+    pub oidc: OnceLock<Providers>,
 }
 
 #[derive(Debug, PartialEq, Eq)]

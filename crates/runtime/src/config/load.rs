@@ -8,6 +8,7 @@ use std::fmt;
 
 use super::file;
 use super::hubs::Retention;
+use super::oidc;
 use super::problem::{Problem, Problems};
 use super::settings::{Profile, SETTINGS, Setting};
 use super::subscriptions;
@@ -133,7 +134,12 @@ impl Loader {
         values.extend(self.otel.defaults());
         self.problems.extend(self.ranks.iter().flat_map(|source| alias_conflicts(source)));
         let mut subscriptions: BTreeMap<String, subscriptions::Fields> = BTreeMap::new();
+        let mut providers: BTreeMap<String, subscriptions::Fields> = BTreeMap::new();
         for (key, text, origin) in self.ranks.into_iter().flatten() {
+            if let Some((name, field)) = oidc::split(&key) {
+                providers.entry(name.to_owned()).or_default().insert(field.to_owned(), (text, origin));
+                continue;
+            }
             if let Some((name, field)) = subscriptions::split(&key) {
                 let fields = subscriptions.entry(name.to_owned()).or_default();
                 fields.insert(field.to_owned(), (text, origin));
@@ -153,6 +159,9 @@ impl Loader {
             .collect();
         let mut config = Config::from_values(&values);
         self.otel.apply(&mut config.tracing);
+        for (name, fields) in &providers {
+            self.problems.extend(oidc::add_section(&mut config, name, fields).err());
+        }
         let all = subscriptions::build(subscriptions, &mut self.problems);
         config.events.cluster_subscriptions =
             all.iter().filter(|it| !it.cluster.is_empty()).cloned().collect();

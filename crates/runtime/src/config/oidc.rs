@@ -1,16 +1,29 @@
-//! `[oidc]`: the trusted OpenID Connect provider, and the roles of its users.
+//! `[oidc]` and `[oidc.NAME]`: the trusted OpenID Connect providers, and the roles of their users.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use engine::catalog::{Role, is_hub_name};
 
-use super::subscriptions::parse_url;
-use super::typed::{Read, Tls};
+use super::load::Origin;
+use super::problem::Problem;
+use super::settings::{Profile, SETTINGS};
+use super::subscriptions::{Fields, parse_url};
+use super::typed::{Config, Read, Tls};
+use super::value::Value;
 use crate::auth::{ROLES, role_name};
+use crate::observe::codes;
+
+/// The settings of `[oidc.NAME]`. The explorer signs in only through `[oidc]`.
+const FIELDS: [&str; 6] = ["issuer", "audience", "role_claims", "roles", "name_claim", "app_claim"];
+/// Leaves room for the caller in a name of 64 bytes.
+const SECTION_BYTES_MAX: usize = 12;
 
 /// `[oidc]`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Oidc {
+    /// The `NAME` of `[oidc.NAME]`; empty for `[oidc]`.
+    pub section: String,
     /// `oidc.issuer`
     pub issuer: Option<String>,
     /// `oidc.audience`
@@ -55,6 +68,7 @@ impl Oidc {
     pub(super) fn read(read: &Read<'_>) -> Self {
         let optional = |key| Some(read.text(key)).filter(|text| text != "none");
         Self {
+            section: String::new(),
             issuer: optional("oidc.issuer"),
             audience: read.texts("oidc.audience"),
             role_claims: read.texts("oidc.role_claims"),
@@ -103,4 +117,51 @@ impl Oidc {
         };
         Some((key, why.to_owned()))
     }
+}
+
+/// Splits a key of `[oidc.NAME]` into the name and the field.
+pub(super) fn split(key: &str) -> Option<(&str, &str)> {
+    key.strip_prefix("oidc.")?.split_once('.')
+}
+
+/// Adds the provider of an `[oidc.NAME]` section. It inherits nothing from `[oidc]`, least of all its roles.
+pub(super) fn add_section(config: &mut Config, name: &str, fields: &Fields) -> Result<(), Problem> {
+    let wrong = |key: &str, why: String| {
+        let field = key.trim_start_matches("oidc.");
+        let place = fields.get(field).or(fields.values().next()).map(|(_, origin)| origin.to_string());
+        let detail = format!("oidc.{name}.{field}: {why}");
+        Problem { code: &codes::CONFIG_VALUE, place: place.unwrap_or_default(), detail }
+    };
+    if let Some(field) = fields.keys().find(|it| !FIELDS.contains(&it.as_str())) {
+        return Err(wrong(field, format!("unknown setting; allowed: {}", FIELDS.join(", "))));
+    }
+    if !(1..=SECTION_BYTES_MAX).contains(&name.len())
+        || !name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    {
+        return Err(wrong(
+            "issuer",
+            format!("name the section with at most {SECTION_BYTES_MAX} letters, digits, `-` or `_`"),
+        ));
+    }
+    let mut values = BTreeMap::new();
+    for setting in SETTINGS {
+        let Some(field) = setting.key.strip_prefix("oidc.") else { continue };
+        let value = match fields.get(field) {
+            Some((Ok(text), _)) => Value::parse(setting.kind, text),
+            Some((Err(what), _)) => Err(format!("{what} is not a valid value")),
+            None => Value::parse(setting.kind, setting.default_for(Profile::Serve)),
+        };
+        values.insert(setting.key, (value.map_err(|why| wrong(field, why))?, Origin::Default));
+    }
+    let provider = Oidc { section: name.to_owned(), ..Oidc::read(&Read(&values)) };
+    if let Some((key, why)) = provider.complaint(config.tls.as_ref()) {
+        return Err(wrong(key, why));
+    }
+    if provider.issuer.is_none()
+        || config.named_oidc.iter().chain([&config.oidc]).any(|it| it.issuer == provider.issuer)
+    {
+        return Err(wrong("issuer", "each section needs an issuer of its own".to_owned()));
+    }
+    config.named_oidc.push(provider);
+    Ok(())
 }

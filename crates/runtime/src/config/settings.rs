@@ -377,7 +377,7 @@ pub const SETTINGS: &[Setting] = &[
         "oidc.issuer",
         Kind::Text,
         "none",
-        "URL of the OpenID Connect provider whose tokens the TLS listeners accept, exactly as in their `iss` claim. See [single sign-on](../operations/oidc.md).",
+        "URL of the OpenID Connect provider whose tokens the TLS listeners accept, exactly as in their `iss` claim. Each further provider has a section `[oidc.NAME]`. See [single sign-on](../operations/oidc.md).",
     ),
     setting(
         "oidc.audience",
@@ -401,7 +401,7 @@ pub const SETTINGS: &[Setting] = &[
         "oidc.name_claim",
         Kind::Text,
         "sub",
-        "The claim that identifies a caller in the audit log and for two-person approval. It must be unique, and users must not be able to change it.",
+        "The claim that identifies a caller in the audit log and for two-person approval. It must be unique, and users must not be able to change it. In a token of Entra ID, whose subjects differ for each application, `sub` stands for `oid`.",
     ),
     setting(
         "oidc.app_claim",

@@ -56,6 +56,8 @@ pub struct Config {
     pub log: Log,
     /// `[oidc]`
     pub oidc: super::Oidc,
+    /// `[oidc.NAME]`
+    pub named_oidc: Vec<super::Oidc>,
     /// `[tracing]`
     pub tracing: super::Tracing,
     /// `[runner]`
@@ -316,6 +318,7 @@ impl Config {
             hubs: Hubs::read(&read),
             log: read_log(&read),
             oidc: super::Oidc::read(&read),
+            named_oidc: Vec::new(),
             tracing: super::Tracing::read(&read),
             runner: Runner { threads: usize::try_from(read.count("runner.threads")).unwrap_or(0) },
             storage: read_storage(&read),
@@ -500,7 +503,7 @@ fn read_storage(read: &Read<'_>) -> Storage {
 }
 
 /// Reads values as the type that their row in `settings` declares.
-pub(super) struct Read<'a>(&'a Values);
+pub(super) struct Read<'a>(pub(super) &'a Values);
 
 impl Read<'_> {
     pub(super) fn text(&self, key: &'static str) -> String {

@@ -9,6 +9,7 @@ use engine::time::Timestamp;
 use serde_json::Value;
 
 use super::TokenError;
+use super::names::caller_name;
 use crate::auth::ROLES;
 use crate::config::Oidc;
 
@@ -27,11 +28,13 @@ pub(super) fn credential(
         return Err(TokenError::NotYetValid);
     }
     let text = |path: &str| find(claims, path).as_str().filter(|text| !text.is_empty());
-    let name = caller_name(text(&config.name_claim).ok_or(TokenError::MissingClaim)?);
+    let subject = text(&config.name_claim).ok_or(TokenError::MissingClaim)?;
+    // Entra ID gives a person another `sub` in each application.
+    let object = text("oid").filter(|_| config.name_claim == "sub" && text("tid").is_some());
+    let name = caller_name(&config.section, object.unwrap_or(subject));
     let app = match config.app_claim.as_deref().and_then(text) {
         Some(app) if is_node_name(app) => app.to_owned(),
-        Some(app) => caller_name(app),
-        None => name.clone(),
+        app => caller_name(&config.section, app.unwrap_or(subject)),
     };
     let held: Vec<&str> = config.role_claims.iter().flat_map(|path| values(claims, path)).collect();
     let rules = config.rules().filter(|rule| held.contains(&rule.value));
@@ -52,9 +55,13 @@ pub(super) fn credential(
     })
 }
 
-/// A claim by its name, which may be a URL, or else by a dotted path.
+/// A claim by its dotted path. The names in the path may contain dots too, as URLs and `kubernetes.io` do.
 fn find<'a>(claims: &'a Value, path: &str) -> &'a Value {
-    claims.get(path).unwrap_or_else(|| path.split('.').fold(claims, |value, key| &value[key]))
+    let mut nested = path.match_indices('.').filter_map(|(at, _)| {
+        let (name, rest) = path.split_at(at);
+        Some(find(claims.get(name)?, rest.strip_prefix('.')?))
+    });
+    claims.get(path).or_else(|| nested.find(|it| !it.is_null())).unwrap_or(&Value::Null)
 }
 
 fn values<'a>(claims: &'a Value, path: &str) -> Vec<&'a str> {
@@ -65,13 +72,8 @@ fn values<'a>(claims: &'a Value, path: &str) -> Vec<&'a str> {
     }
 }
 
-/// A name that the audit log accepts. A rewritten name has its own prefix and a hash, so that none collide.
-fn caller_name(claim: &str) -> String {
-    let name = format!("oidc.{claim}");
-    if is_node_name(&name) {
-        return name;
-    }
-    let plain = |letter: char| if letter.is_ascii_alphanumeric() || letter == '.' { letter } else { '_' };
-    let readable: String = claim.chars().take(42).map(plain).collect();
-    format!("oidc-{readable}-{}", hex::encode(&blake3::hash(claim.as_bytes()).as_bytes()[..8]))
+/// Whether the discovery document says that a person's name will differ between applications.
+pub(super) fn has_pairwise_names(document: &Value, config: &Oidc) -> bool {
+    let is_entra = values(document, "claims_supported").contains(&"tid");
+    config.name_claim == "sub" && values(document, "subject_types_supported") == ["pairwise"] && !is_entra
 }

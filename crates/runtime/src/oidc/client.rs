@@ -34,6 +34,10 @@ impl Client {
 
     /// Looks up an endpoint, such as `jwks_uri`, in the discovery document.
     pub(super) async fn endpoint(&self, name: &str) -> Result<String, String> {
+        self.endpoint_in(&self.discover().await?, name)
+    }
+
+    pub(super) async fn discover(&self) -> Result<Value, String> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let document = self.send(Request::get(url), String::new()).await?;
         if document["issuer"] != self.issuer.as_str() {
@@ -42,6 +46,10 @@ impl Client {
                 document["issuer"].to_string()
             ));
         }
+        Ok(document)
+    }
+
+    pub(super) fn endpoint_in(&self, document: &Value, name: &str) -> Result<String, String> {
         let is_secure = |url: &&str| url.starts_with("https://") || self.issuer.starts_with("http://");
         let url = document[name].as_str().filter(is_secure).filter(|url| parse_receiver(url).is_ok());
         url.map(str::to_owned).ok_or_else(|| format!("the discovery document has no https {name}"))
@@ -50,7 +58,7 @@ impl Client {
     /// Returns the JSON body of a successful response.
     pub(super) async fn send(&self, request: Builder, body: String) -> Result<Value, String> {
         let request = request
-            .header(header::ACCEPT, "application/json")
+            .header(header::ACCEPT, "application/json, application/jwk-set+json")
             .header(header::USER_AGENT, format!("outlast/{}", outlast_proto::VERSION))
             .body(Full::new(Bytes::from(body)))
             .map_err(|error| error.to_string())?;
@@ -70,7 +78,10 @@ impl Client {
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         match serde_json::from_slice::<Value>(&body.map_err(|error| error.to_string())?.to_bytes()) {
             Ok(json) if status.is_success() => Ok(json),
-            Ok(json) => Err(format!("answered {status}: {:.100}", json["error"].to_string())),
+            Ok(json) => Err(format!(
+                "answered {status}: {:.100}",
+                json.get("error").unwrap_or(&json["message"]).to_string()
+            )),
             Err(_) => Err(format!("answered {status} without JSON")),
         }
     }

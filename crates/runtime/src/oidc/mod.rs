@@ -1,4 +1,4 @@
-//! Authentication with the JWTs of an OpenID Connect provider.
+//! Authentication with the JWTs of OpenID Connect providers.
 //!
 //! Each node caches the provider's keys in memory and verifies tokens locally. Only a token that no cached key
 //! verifies waits for the provider. Nothing is replicated, so none of this needs a quorum.
@@ -7,6 +7,8 @@ mod claims;
 mod client;
 mod crypto;
 mod keys;
+mod names;
+mod providers;
 mod sign_in;
 #[cfg(test)]
 mod tests;
@@ -23,6 +25,8 @@ use tokio::sync::{Notify, watch};
 
 use self::client::Client;
 use self::keys::KeySet;
+pub use self::names::person;
+pub use self::providers::Providers;
 use crate::config::Oidc;
 use crate::observe::codes;
 use crate::retry::RetryPolicy;
@@ -73,11 +77,12 @@ struct State {
     /// After a failure, the keys from before it.
     keys: Arc<KeySet>,
     failure: Option<String>,
+    has_pairwise_names: bool,
     /// By token hash. Saves a signature check on each call, and is dropped with the keys that verified it.
     verified: Mutex<BTreeMap<[u8; 32], Arc<CredentialView>>>,
 }
 
-/// The provider named by `oidc.issuer`.
+/// The provider of one section of the settings.
 #[derive(Debug)]
 pub struct Provider {
     config: Oidc,
@@ -89,7 +94,7 @@ pub struct Provider {
 
 impl Provider {
     /// `None` if OIDC is not configured. There are no keys until [`Self::follow_keys`] runs.
-    pub fn new(config: &Oidc, disk: &Arc<dyn Disk>) -> Option<Self> {
+    fn new(config: &Oidc, disk: &Arc<dyn Disk>) -> Option<Self> {
         let state =
             State { failure: Some("the first request is in progress".to_owned()), ..State::default() };
         Some(Self {
@@ -106,12 +111,12 @@ impl Provider {
     }
 
     /// Why the keys could not be fetched, if the latest attempt failed.
-    pub fn failure(&self) -> Option<String> {
+    fn failure(&self) -> Option<String> {
         self.state().failure.clone()
     }
 
     /// Verifies a token with the cached keys.
-    pub fn authenticate(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, TokenError> {
+    fn authenticate(&self, token: &str, now: Timestamp) -> Result<Arc<CredentialView>, TokenError> {
         let (state, hash) = (self.state(), *blake3::hash(token.as_bytes()).as_bytes());
         let verified = || state.verified.lock().unwrap_or_else(PoisonError::into_inner);
         let unexpired = |credential: Arc<CredentialView>| {
@@ -136,18 +141,18 @@ impl Provider {
     }
 
     /// Requests a fetch and waits briefly for its result.
-    pub async fn refresh_keys(&self) {
+    async fn refresh_keys(&self) {
         let mut state = self.state.subscribe();
         self.refresh.notify_one();
         drop(tokio::time::timeout(REFRESH_WAIT, state.changed()).await);
     }
 
     /// Keeps the keys current until cancelled.
-    pub async fn follow_keys(&self, task: &Task) {
+    async fn follow_keys(&self, task: &Task) {
         loop {
-            let (keys, failure) = match self.fetch_keys().await {
-                Ok(keys) => (Arc::new(keys), None),
-                Err(why) => (Arc::clone(&self.state().keys), Some(why)),
+            let (keys, has_pairwise_names, failure) = match self.fetch_keys().await {
+                Ok((keys, is_pairwise)) => (Arc::new(keys), is_pairwise, None),
+                Err(why) => (Arc::clone(&self.state().keys), self.state().has_pairwise_names, Some(why)),
             };
             if failure.is_some() && failure != self.failure() {
                 let (code, why) = (codes::OIDC_UNAVAILABLE.id, failure.as_deref());
@@ -159,15 +164,22 @@ impl Provider {
                 task.succeeded();
                 REFRESH_EVERY
             };
-            self.state.send_replace(Arc::new(State { keys, failure, verified: Mutex::default() }));
+            self.state.send_replace(Arc::new(State {
+                keys,
+                failure,
+                has_pairwise_names,
+                verified: Mutex::default(),
+            }));
             tokio::time::sleep(REFRESH_PAUSE).await;
             drop(tokio::time::timeout(interval, self.refresh.notified()).await);
         }
     }
 
-    async fn fetch_keys(&self) -> Result<KeySet, String> {
-        let url = self.client.endpoint("jwks_uri").await?;
+    async fn fetch_keys(&self) -> Result<(KeySet, bool), String> {
+        let document = self.client.discover().await?;
+        let url = self.client.endpoint_in(&document, "jwks_uri")?;
         let jwks = self.client.send(Request::get(url.as_str()), String::new()).await?;
-        KeySet::parse(&jwks).ok_or_else(|| format!("{url}: not a JSON Web Key Set"))
+        let keys = KeySet::parse(&jwks).ok_or_else(|| format!("{url}: not a JSON Web Key Set"))?;
+        Ok((keys, claims::has_pairwise_names(&document, &self.config)))
     }
 }

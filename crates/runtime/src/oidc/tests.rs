@@ -6,7 +6,8 @@ use engine::catalog::{CredentialView, is_node_name};
 use engine::time::Timestamp;
 use serde_json::{Value, json};
 
-use super::{TokenError, claims};
+use super::names::caller_name;
+use super::{TokenError, claims, person};
 use crate::auth::{Action, Principal, Resource, authorize};
 use crate::config::{Loader, Profile};
 
@@ -16,7 +17,12 @@ issuer = 'https://localhost'
 audience = 'outlast'
 app_claim = 'azp'
 role_claims = ['groups', 'scope', 'realm_access.roles', 'https://shop.example/roles']
-roles = ['staff=viewer', 'shop=Operator@orders']";
+roles = ['staff=viewer', 'shop=Operator@orders']
+[oidc.pods]
+issuer = 'https://localhost:6443'
+audience = 'outlast'
+role_claims = ['groups', 'kubernetes.io.namespace']
+roles = ['billing=worker']";
 
 fn loader() -> Loader {
     Loader::new(Profile::Serve).file("o.toml", SETTINGS)
@@ -78,8 +84,43 @@ fn incomplete_or_unsafe_settings_are_rejected() {
         ("oidc.roles", "sre=admin", "VALUE=ROLE"),
         ("oidc.roles", "sre=operator@", "VALUE=ROLE"),
         ("oidc.explorer_client_id", "explorer", "sso-callback"),
+        ("oidc.pods.issuer", "https://localhost", "an issuer of its own"),
+        ("oidc.pods.audience", "", "oidc.pods.audience: is required"),
+        ("oidc.pods.explorer_client_id", "explorer", "unknown setting"),
     ] {
         let error = loader().flag("test", key, value).load().unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
+}
+
+#[test]
+fn a_person_has_one_name_in_all_entra_applications_and_workers_keep_their_app() {
+    for sub in ["Kq3", "Zr7"] {
+        let ann = credential(json!({"sub": sub, "oid": "1-2", "tid": "9", "groups": "staff"})).unwrap();
+        assert_eq!((ann.name.as_str(), ann.app), ("oidc.1-2", format!("oidc.{sub}")));
+    }
+    let config = loader().load().unwrap().config.oidc;
+    let is_pairwise = |types: &[&str], claim: &str| {
+        claims::has_pairwise_names(
+            &json!({"subject_types_supported": types, "claims_supported": [claim]}),
+            &config,
+        )
+    };
+    assert!(is_pairwise(&["pairwise"], "email"));
+    assert!(!is_pairwise(&["pairwise"], "tid") && !is_pairwise(&["public", "pairwise"], "email"));
+}
+
+#[test]
+fn another_provider_has_its_own_roles_and_names_but_the_same_people() {
+    let config = loader().load().unwrap().config;
+    let pod = |token: Value| claims::credential(&token, &config.named_oidc[0], Timestamp::ZERO);
+    assert_eq!(pod(json!({"sub": "ann", "exp": 9, "groups": "staff"})), Err(TokenError::NoRole));
+    assert!(pod(json!({"sub": "ann", "exp": 9, "kubernetes.io": {"namespace": "billing"}})).is_ok());
+    for claim in ["ann", "ann@shop.example", &"a".repeat(99)] {
+        let (first, second) = (caller_name("", claim), caller_name("pods", claim));
+        assert!(first != second && is_node_name(&second), "{second}");
+        assert_eq!(person(&first).unwrap(), person(&second).unwrap());
+        assert_ne!(person(&first), person("oidc.bob"));
+    }
+    assert_eq!(person("oidc-test-client"), None);
 }

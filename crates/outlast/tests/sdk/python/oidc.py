@@ -180,6 +180,19 @@ def check_audit(node: Node, token: str) -> None:
     assert status < 300 and "oidc.shop" in node.cli("audit list").stdout, body
 
 
+def check_second_issuer(partner: Provider) -> None:
+    token = partner.token("staff")
+    until("the node has the partner's keys", lambda: "credential" in call(token))
+    caller = call(token)["credential"]
+    assert caller["name"].startswith("oidc_partner.shop-") and caller["roles"] == ["security-admin"], caller
+    assert "no role" in call(partner.token("orders"))["detail"]
+    headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
+    for name in (caller["name"], "oidc.shop", "service.billing"):
+        new = json.dumps({"name": name, "roles": ["viewer"]}).encode()
+        status, body, _ = open_url(Browser().opener, Request(f"https://{HTTPS}/api/v1/credentials", new, headers))
+        assert status == 422 and "reserved" in body, body
+
+
 def check_rotation_and_outage(node: Node, provider: Provider) -> str:
     old = provider.token()
     assert "credential" in call(old)
@@ -196,6 +209,7 @@ def check_rotation_and_outage(node: Node, provider: Provider) -> str:
 
 def main() -> None:
     node, provider, collector = Node(BINARY, SCRATCH, HTTP), Provider(), otlp.Receiver()
+    partner = Provider()
     node.cli(f"cluster init --data authority --address {GRPC}")
     node.cli(f"cluster certificate {HTTPS.split(':')[0]} --data authority --out tls")
     (node.directory / "secret").write_text(f"{SECRET}\n")
@@ -212,12 +226,18 @@ def main() -> None:
         explorer_client_id = "explorer"
         explorer_secret_file = "secret"
         explorer_redirect_url = "{EXPLORER}sso-callback"
+        [oidc.partner]
+        issuer = "{partner.issuer}"
+        audience = "outlast"
+        role_claims = ["scope"]
+        roles = ["staff=security-admin"]
     """
     with node.running(settings):
         node.cli("hub create orders")
         local = json.loads(node.cli("credential create fallback --role viewer -o json").stdout)["token"]
         check_tls_1_2()
         check_tokens(provider)
+        check_second_issuer(partner)
         issue_tokens(provider)
         check_traced_worker(provider.token(), collector)
         check_renewal(provider)
