@@ -29,8 +29,7 @@ pub(super) fn credential(
     }
     let text = |path: &str| find(claims, path).as_str().filter(|text| !text.is_empty());
     let subject = text(&config.name_claim).ok_or(TokenError::MissingClaim)?;
-    // Entra ID gives a person another `sub` in each application.
-    let object = text("oid").filter(|_| config.name_claim == "sub" && text("tid").is_some());
+    let object = object_id(claims).filter(|_| config.name_claim == "sub");
     let name = caller_name(&config.section, object.unwrap_or(subject));
     let app = match config.app_claim.as_deref().and_then(text) {
         Some(app) if is_node_name(app) => app.to_owned(),
@@ -55,6 +54,11 @@ pub(super) fn credential(
     })
 }
 
+/// Entra ID's name for a person, whose `sub` differs in each application.
+pub(super) fn object_id(claims: &Value) -> Option<&str> {
+    claims["oid"].as_str().filter(|it| !it.is_empty() && claims["tid"].is_string())
+}
+
 /// A claim by its dotted path. The names in the path may contain dots too, as URLs and `kubernetes.io` do.
 fn find<'a>(claims: &'a Value, path: &str) -> &'a Value {
     let mut nested = path.match_indices('.').filter_map(|(at, _)| {
@@ -72,8 +76,12 @@ fn values<'a>(claims: &'a Value, path: &str) -> Vec<&'a str> {
     }
 }
 
-/// Whether the discovery document says that a person's name will differ between applications.
+/// Whether the discovery document says that a person's name will differ between the accepted applications.
 pub(super) fn has_pairwise_names(document: &Value, config: &Oidc) -> bool {
     let is_entra = values(document, "claims_supported").contains(&"tid");
-    config.name_claim == "sub" && values(document, "subject_types_supported") == ["pairwise"] && !is_entra
+    let audiences: BTreeSet<_> = config.audience.iter().chain(&config.client_id).collect();
+    audiences.len() > 1
+        && config.name_claim == "sub"
+        && values(document, "subject_types_supported") == ["pairwise"]
+        && !is_entra
 }

@@ -14,6 +14,7 @@ mod sign_in;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -90,6 +91,7 @@ pub struct Provider {
     disk: Arc<dyn Disk>,
     state: watch::Sender<Arc<State>>,
     refresh: Notify,
+    issues_object_ids: AtomicBool,
 }
 
 impl Provider {
@@ -103,11 +105,17 @@ impl Provider {
             disk: Arc::clone(disk),
             state: watch::Sender::new(Arc::new(state)),
             refresh: Notify::new(),
+            issues_object_ids: AtomicBool::new(false),
         })
     }
 
     fn state(&self) -> Arc<State> {
         Arc::clone(&self.state.borrow())
+    }
+
+    /// Whether one person can have several names.
+    fn has_pairwise_names(&self) -> bool {
+        self.state().has_pairwise_names && !self.issues_object_ids.load(Ordering::Relaxed)
     }
 
     /// Why the keys could not be fetched, if the latest attempt failed.
@@ -131,6 +139,7 @@ impl Provider {
             }
             result => result?,
         };
+        self.issues_object_ids.fetch_or(claims::object_id(&claims).is_some(), Ordering::Relaxed);
         let credential = unexpired(Arc::new(claims::credential(&claims, &self.config, now)?))?;
         let mut verified = verified();
         if verified.len() >= CACHED_TOKENS_MAX {

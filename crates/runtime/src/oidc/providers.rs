@@ -65,7 +65,7 @@ impl Providers {
         if person(requester)? == person(approver)? {
             return Some("the same person made this request through another OIDC provider");
         }
-        self.0.iter().any(|it| it.state().has_pairwise_names).then_some(
+        self.0.iter().any(|it| it.has_pairwise_names()).then_some(
             "the OIDC provider gives a person another `sub` in each application, so it cannot tell people apart; \
              set oidc.name_claim to a claim that is the same in all of a person's tokens",
         )

@@ -99,7 +99,7 @@ fn a_person_has_one_name_in_all_entra_applications_and_workers_keep_their_app() 
         let ann = credential(json!({"sub": sub, "oid": "1-2", "tid": "9", "groups": "staff"})).unwrap();
         assert_eq!((ann.name.as_str(), ann.app), ("oidc.1-2", format!("oidc.{sub}")));
     }
-    let config = loader().load().unwrap().config.oidc;
+    let config = loader().flag("test", "oidc.audience", "api,web").load().unwrap().config.oidc;
     let is_pairwise = |types: &[&str], claim: &str| {
         claims::has_pairwise_names(
             &json!({"subject_types_supported": types, "claims_supported": [claim]}),
