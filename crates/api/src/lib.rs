@@ -46,6 +46,7 @@ mod singletons;
 mod specification;
 mod steps;
 mod upgrade;
+mod workload;
 
 pub use access::*;
 pub use backup::*;
@@ -80,6 +81,7 @@ pub use singletons::*;
 pub use specification::*;
 pub use steps::*;
 pub use upgrade::*;
+pub use workload::*;
 
 /// The value of the `schema` field in responses.
 pub const SCHEMA: u32 = 1;
@@ -115,6 +117,7 @@ pub fn operations() -> Vec<Operation> {
         specification::operations(),
         steps::operations(),
         upgrade::operations(),
+        workload::operations(),
     ]
     .concat()
 }

@@ -19,7 +19,7 @@ use node::hub::work_reports::WorkReport;
 use operations::admin::convert::{survive, time};
 use operations::admin::lease_views::ownership;
 use operations::admin::placement;
-use partition::dispatch::{ItemStatus, Whose};
+use partition::dispatch::ItemStatus;
 use runtime::observe::rfc3339;
 use serde_json::value::RawValue;
 
@@ -83,16 +83,8 @@ pub(super) fn hub(view: &HubView, instances: Option<BTreeMap<Status, u64>>) -> H
 
 /// The active, standby and recently rejected workers of a hub.
 pub(super) fn workers(report: WorkReport, lease: &Lease) -> Vec<HubWorkers> {
-    let owner = Whose::from(lease.party());
-    let is_shared = lease.is_every_sites();
     let connected = report.workers.into_iter().map(|((site, app), connected)| {
-        let state = if is_shared || owner.includes(&site, &app) {
-            WorkerState::Works
-        } else if lease.runs_activities(&site, &app) {
-            WorkerState::RunsActivities
-        } else {
-            WorkerState::StandsBy
-        };
+        let state = node::hub::workers::worker_state(lease, &site, &app);
         HubWorkers { site, app, connected, state }
     });
     let refused = report.refused.into_iter().map(|((site, app), _)| HubWorkers {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::catalog::FOLLOW_WORKERS_SINCE;
+use engine::catalog::{FOLLOW_WORKERS_SINCE, NodeState};
 use engine::id::NodeId;
 use futures_util::future::join_all;
 use peers::gateway::Gateway;
@@ -51,4 +51,11 @@ impl<Q: 'static, A: Send + 'static> Survey<Q, A> {
         answers.insert(node.gateway().me(), Some((self.answer)(node, query)));
         answers
     }
+}
+
+/// The names of the cluster's members that gave no answer.
+pub(super) fn missing_nodes<A>(node: &Node, answers: &BTreeMap<NodeId, Option<A>>) -> Vec<String> {
+    let layout = node.catalog.cached();
+    let members = layout.nodes.iter().filter(|it| it.state != NodeState::Removed);
+    members.filter(|it| answers.get(&it.id).is_none_or(Option::is_none)).map(|it| it.name.clone()).collect()
 }

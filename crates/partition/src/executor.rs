@@ -74,6 +74,8 @@ pub struct HubLinks {
     pub other_app_workers: OtherAppWorkers,
     /// The workers that are or were connected to this node.
     pub presence: crate::dispatch::Presence,
+    /// Status changes that the hub's trend has not recorded yet.
+    pub transitions: crate::transitions::Transitions,
     /// The backup that the hub was restored from, if any.
     pub origin: Option<Origin>,
     /// Whether this cluster owns the hub.
@@ -284,6 +286,7 @@ impl EffectExecutor {
             }
             (Perform::InstanceChanged(instance, status), Some(hub)) => {
                 count_ended(&hub.metrics, status);
+                hub.transitions.count(status);
                 hub.watchers.changed(&instance, status);
             }
             (Perform::TerminationForced(instance), Some(_)) => {

@@ -45,6 +45,7 @@ pub mod snapshots;
 mod storing;
 #[cfg(test)]
 mod tests;
+pub mod transitions;
 pub mod watch;
 
 pub use proposing::PURGE_FILTER_SINCE;

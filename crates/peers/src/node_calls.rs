@@ -27,6 +27,10 @@ const CALLS_MAX: usize = 256;
 pub enum Service {
     /// Closes the hubs that restores have replaced.
     CloseReplaced = 60,
+    /// The individual workers of a hub.
+    Workers = 64,
+    /// The node's share of a hub's starts, failures and backlog.
+    Trend = 65,
     /// A page of a sealed log, for a recovery.
     SealedLog = 100,
     /// What the node's replicas hold.

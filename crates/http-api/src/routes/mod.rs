@@ -13,6 +13,7 @@ mod rewind;
 mod search;
 #[cfg(test)]
 mod tests;
+mod workload;
 
 use std::sync::LazyLock;
 
@@ -56,5 +57,6 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         singletons::routes(),
         specification::routes(),
         upgrade::routes(),
+        workload::routes(),
     ])
 });

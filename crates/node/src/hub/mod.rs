@@ -15,8 +15,10 @@ pub(crate) mod purges;
 pub(crate) mod request_counts;
 pub(crate) mod schedules;
 pub(crate) mod search;
+pub(crate) mod trend;
 pub(crate) mod uploads;
 pub mod work_reports;
+pub mod workers;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -72,6 +74,7 @@ pub struct Hub {
     pub(super) memory: Option<Arc<VolatileStorage>>,
     /// The remaining bytes of [`FILTERS_BYTES_MAX`].
     pub(super) filter_budget: Arc<Semaphore>,
+    pub(super) trend: tokio::sync::Mutex<trend::Recorder>,
     /// The newest limits and policies that this node has read.
     pub(super) limits: std::sync::Mutex<engine::catalog::HubLimits>,
 }

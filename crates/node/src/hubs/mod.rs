@@ -575,6 +575,7 @@ impl Node {
             gate: Arc::new(LinkGate::new(&view.backup, view.lineage().0, Arc::clone(&self.platform.clock))),
             signals: one_for_each(view.partitions),
             other_app_workers: OtherAppWorkers::default(),
+            transitions: partition::transitions::Transitions::default(),
             presence: dispatch::Presence::new(Arc::clone(&self.platform.clock)),
         });
         links.dispatch.set_limits(&view.limits);
@@ -612,6 +613,7 @@ impl Node {
             disk_budget: Arc::clone(&self.disk_budget),
             memory: self.volatile.register(view),
             limits: view.limits.clone().into(),
+            trend: tokio::sync::Mutex::default(),
             filter_budget: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });
         // Register before any partition leads, because peers react to a new leader immediately.

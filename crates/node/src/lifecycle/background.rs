@@ -10,7 +10,7 @@ use runtime::tasks::Supervisor;
 use crate::Node;
 use crate::catalog::layout::LastAsked;
 use crate::cluster::reconciler;
-use crate::hub::work_reports;
+use crate::hub::{trend, work_reports, workers};
 use crate::hubs::tasks::follow_late_changes;
 use crate::jobs::{Job, JobError, JobSpec, Next};
 use crate::leases;
@@ -29,6 +29,9 @@ pub fn spawn_member(node: &Arc<Node>, about: Option<RegisterNode>) {
     tasks.spawn("evidence calls", node, |node, _| async move { node.serve_evidence().await });
     tasks.spawn("restart calls", node, |node, _| async move { node.serve_restarts().await });
     tasks.spawn("work report calls", node, |node, _| async move { work_reports::serve(&node).await });
+    tasks.spawn("worker list calls", node, |node, _| async move { workers::serve(&node).await });
+    tasks.spawn("trend calls", node, |node, _| async move { trend::serve(&node).await });
+    tasks.spawn("trend samples", node, |node, _| async move { trend::keep_sampling(&node).await });
     tasks.spawn("app leases", node, leases::run);
     tasks.spawn("failback", node, |node, _| leases::failback::run(node));
     leases::follow_driver::spawn(node, tasks);
@@ -38,6 +41,7 @@ pub fn spawn_member(node: &Arc<Node>, about: Option<RegisterNode>) {
 pub fn spawn_standalone(node: &Arc<Node>) {
     let tasks = node.tasks();
     JobSpec::on_every_node("layout").spawn(node, tasks, node, |node| PublishLayout { node, last_read: None });
+    tasks.spawn("trend samples", node, |node, _| async move { trend::keep_sampling(&node).await });
     tasks.spawn("hub sync", node, |node, _| follow_late_changes(node));
     tasks.spawn("app leases", node, leases::run);
 }

@@ -4,6 +4,7 @@
 //! node that leads a partition of its hub. Shares are recomputed when leaders change, and `limiter` enforces
 //! the total.
 
+mod roster;
 mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,8 @@ use runtime::observe::codes;
 use runtime::transport::frame::{self, AbandonedItem, Kind, Work, WorkerGone};
 use tokio::task::AbortHandle;
 
+pub use self::roster::WorkerSummary;
+use self::roster::{Deliveries, Listing, Roster};
 pub use self::takeover::ResultsInFlight;
 use self::takeover::Takeovers;
 use super::backlog::SendBacklog;
@@ -47,6 +50,7 @@ pub(super) struct WorkerRegistry {
     /// The worker that holds each delivery.
     holders: Mutex<Holders>,
     takeovers: Takeovers,
+    roster: Roster,
 }
 
 type Holders = BTreeMap<Out, (Arc<WorkerLimiter>, Token)>;
@@ -383,7 +387,7 @@ pub struct Items {
     here: WorkerStream,
     mirror: Option<Mirror>,
     /// `None` once it is detached.
-    presence: Option<partition::dispatch::PresenceGuard>,
+    presence: Option<(partition::dispatch::PresenceGuard, Listing)>,
 }
 
 /// The additional state of a worker's stream in a cluster.
@@ -399,12 +403,18 @@ impl Items {
     pub(super) fn connect(gateway: &Arc<Gateway>, hub: &ServedHub, worker: Worker) -> Self {
         let dispatch = hub.dispatch();
         let presence = hub.links.presence.enter(&worker.site, &worker.app);
+        let number = gateway.registry().last.fetch_add(1, Ordering::Relaxed) + 1;
+        let summary = WorkerSummary::of(&worker, dispatch);
+        let enlist = |deliveries| {
+            Some((presence, gateway.registry().roster.list((hub.id, number), summary, deliveries)))
+        };
         if gateway.is_alone() {
-            return Self { here: dispatch.connect(worker), mirror: None, presence: Some(presence) };
+            let here = dispatch.connect(worker);
+            return Self { presence: enlist(Deliveries::SingleNode(here.slots())), here, mirror: None };
         }
         let slots = dispatch.slots(&worker);
         let worker_frame = frame::Worker {
-            worker: gateway.registry().last.fetch_add(1, Ordering::Relaxed) + 1,
+            worker: number,
             hub: hub.id.0,
             filter: calls::filter(&worker.filter),
             streams_past: worker.past != Past::Inline,
@@ -420,7 +430,7 @@ impl Items {
         let here = dispatch.connect(worker);
         let gate = Arc::new(WorkerLimiter::new(slots));
         gate.share(gateway.me(), slots);
-        let number = worker_frame.worker;
+        let presence = enlist(Deliveries::Cluster(Arc::clone(&gate)));
         let near = LocalWorker {
             hub: hub.id,
             worker: worker_frame,
@@ -432,7 +442,7 @@ impl Items {
         gateway.registry().near().insert(number, near);
         gateway.divide(hub.id);
         let mirror = Mirror { number, dispatch: dispatch.clone(), gate, gateway: Arc::clone(gateway) };
-        Self { here, mirror: Some(mirror), presence: Some(presence) }
+        Self { here, mirror: Some(mirror), presence }
     }
 
     /// Stops all deliveries to this worker. It keeps the items that it holds.

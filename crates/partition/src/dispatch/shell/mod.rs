@@ -159,6 +159,11 @@ impl Dispatch {
         }))
     }
 
+    /// The node's clock.
+    pub fn clock(&self) -> &dyn Clock {
+        &*self.0.measure.clock
+    }
+
     /// Records the hub's spans, if tracing is on.
     pub fn tracer(&self) -> Option<&HubTracer> {
         self.0.measure.tracer.as_ref()

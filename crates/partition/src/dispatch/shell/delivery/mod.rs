@@ -243,6 +243,11 @@ pub struct Slots {
 }
 
 impl Slots {
+    /// The slots that hold a delivery.
+    pub fn used(&self) -> PerKind<u32> {
+        self.dispatch.lock().matcher.used_slots(self.id)
+    }
+
     /// Whether the worker receives work. `false` if dispatch was closed at or after its connection.
     pub fn are_served(&self) -> bool {
         self.dispatch.lock().routes.contains_key(&self.id)
