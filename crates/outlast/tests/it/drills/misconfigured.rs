@@ -2,10 +2,13 @@
 //!
 //! Every pass mark here is below a configured wait, so a faster machine cannot meet it.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use super::{drill, run, says, site, words};
 use crate::cluster::Cluster;
+use crate::model::store::Store;
 use crate::program::Program;
 use crate::scratch::Scratch;
 use crate::server::{NOT_PASSED, Server, Settings};
@@ -95,7 +98,7 @@ fn tamper_with_orders(server: &Server) {
 #[test]
 fn a_long_fence_rare_uploads_and_a_single_replica_fail_the_recovery_drills() {
     let (cluster, scratch) = (three_sites(), Scratch::new());
-    let (server, second) = (cluster.nodes[0].server(), Server::start(&scratch.join("second")));
+    let server = cluster.nodes[0].server();
     run(server, "hub create orders --partitions 3");
     let fail = |arguments: &str, checks: &[&str]| {
         let arguments = format!("{arguments} --backup-to {}", scratch.join("store").display());
@@ -106,11 +109,30 @@ fn a_long_fence_rare_uploads_and_a_single_replica_fail_the_recovery_drills() {
     fail("data-loss --like orders --rto 10s --rpo 1s --plant-loss", &[RTO, RPO, LAG, LOST]);
     assert_eq!(run(server, "recovery list")["recoveries"][0]["partitions"][2]["partition"], 2);
     run(server, "hub create single --partitions 1 --replicas 1");
-    // These two recoveries have no configured wait.
-    fail("restore --like single --rto 1ms --rpo 1s --plant-loss", &[RTO, RPO, LAG, LOST]);
-    fail(
-        &format!("switchover --like single --standby {} --rto 1ms --plant-loss", second.http()),
-        &[RTO, RPO, LOST],
-    );
     fail("quorum-loss --like single", &[RTO, "failed steps and health errors"]);
+}
+
+#[test]
+fn a_distant_store_fails_the_restore_and_switchover_drills() {
+    let (store, scratch) = (Store::start(), Scratch::new());
+    // Each recovery makes more than five requests in sequence.
+    store.set_latency(Duration::from_millis(200));
+    let access = [
+        ("AWS_ENDPOINT", &*format!("http://{}", store.address).leak()),
+        ("AWS_ALLOW_HTTP", "true"),
+        ("AWS_ACCESS_KEY_ID", "test"),
+        ("AWS_SECRET_ACCESS_KEY", "test"),
+        ("OUTLAST_FAULTS__ENABLED", "true"),
+    ];
+    let settings: Settings = [SETTINGS, &access].concat().leak();
+    let [server, standby] = ["first", "second"].map(|it| Server::start_with(&scratch.join(it), settings));
+    run(&server, "hub create orders --partitions 1");
+    let fail = |kind: &str, checks: &[&str]| {
+        let arguments = format!("{kind} --like orders --rto 1s --plant-loss --backup-to s3://bucket/drills");
+        let report = drill(&server, &scratch, &arguments, NOT_PASSED);
+        assert_fails(&report, checks);
+        assert_ne!(report["checks"][0]["measured"], "unknown", "{report:#}");
+    };
+    fail("restore --rpo 1s", &[RTO, RPO, LAG, LOST]);
+    fail(&format!("switchover --standby {}", standby.http()), &[RTO, RPO, LOST]);
 }
