@@ -152,7 +152,10 @@ pub fn warnings(nodes: &[NodeView], chosen: &[NodeId], requirements: Requirement
             warnings.push(Warning::DomainIsFatal { level, domain, replicas, of: placed });
         }
     }
-    let is_needed = |(domain, replicas): &(&str, usize)| !domain.is_empty() && is_fatal(*replicas, placed);
+    // A cluster within one site is not meant to survive its loss.
+    let is_needed = |(site, replicas): &(&str, usize)| {
+        !site.is_empty() && is_fatal(*replicas, placed) && nodes.iter().any(|node| node.site != *site)
+    };
     for (domain, replicas) in counts(nodes, chosen, Level::Site).into_iter().filter(is_needed) {
         let (level, domain) = (Level::Site, domain.to_owned());
         warnings.push(Warning::DomainIsFatal { level, domain, replicas, of: placed });

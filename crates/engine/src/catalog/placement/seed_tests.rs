@@ -244,3 +244,18 @@ fn a_label_excludes_seed_nodes_while_three_others_remain() {
     seeds.sort_unstable();
     assert_eq!(seeds, ids(&[3, 4, 5]));
 }
+
+#[test]
+fn health_warns_about_a_site_only_if_there_is_another() {
+    let findings = |last_site: &str| {
+        let mut nodes = lopsided(&[1, 1, 1], in_region);
+        for (node, site) in nodes.iter_mut().zip(["west", "west", last_site]) {
+            node.site = site.to_owned();
+        }
+        let (hubs, placements) = (&[hub(1, Survive::Region, 3)], &[placement(0, 0, &ids(&[1, 2, 3]))]);
+        let (changing, absent) = (&BTreeSet::new(), &Absent::default());
+        let cluster = Cluster { nodes: &nodes, hubs, placements, changing, absent };
+        observed(cluster, &BTreeSet::from([(CATALOG, PartitionId(0))]))[&Kind::Catalog.into()].len()
+    };
+    assert_eq!((findings("west"), findings("east")), (0, 1));
+}
