@@ -32,6 +32,8 @@ use crate::output::{self, Column, Document, cell, column, note};
 pub(crate) enum Cluster {
     /// Create a cluster with this data directory as its first node, keeping any existing data
     Init(Init),
+    /// Create a cluster on the running nodes in `bootstrap.peers`, if all are empty. Waits for them
+    Bootstrap(super::cluster_bootstrap::Bootstrap),
     /// Create a token that lets one node join. Run it on a node that has the CA key
     Token(Token),
     /// Issue a server certificate for client and worker connections, signed by the cluster CA
@@ -157,6 +159,7 @@ impl Cluster {
     pub(crate) fn run(self, global: &Global) -> Result<Exit, Failed> {
         match self {
             Self::Init(init) => init.run(global),
+            Self::Bootstrap(bootstrap) => ask(Box::pin(bootstrap.run(global))),
             Self::Token(token) => token.run(global),
             Self::Certificate(certificate) => certificate.run(global),
             Self::CreateCa(new) => new.run(global),
@@ -238,7 +241,7 @@ impl Certificate {
             let path = out.join(name);
             // Replace the file atomically: the old one may be in use, or have looser permissions.
             let new = out.join(format!("{name}.new"));
-            let written = std::fs::create_dir_all(&out).and_then(|()| write_new(&new, text, mode));
+            let written = std::fs::create_dir_all(&out).and_then(|()| write_new(&new, text, mode, &data));
             written
                 .and_then(|()| std::fs::rename(&new, &path))
                 .map_err(|error| Failed::local(format!("{}: {error}", path.display())))?;
@@ -268,7 +271,8 @@ impl CreateCa {
         let Platform { disk, clock, .. } = Platform::real();
         let created = ca_rotation::make(&Files::new(disk, &data), clock.wall());
         let created = created.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
-        write_new(&self.file, &created, 0o600).map_err(|error| Failed::local(format!("{file}: {error}")))?;
+        write_new(&self.file, &created, 0o600, &data)
+            .map_err(|error| Failed::local(format!("{file}: {error}")))?;
         output::print_done(&json!({ "schema": 1, "authority": file }), global)?;
         if !global.quiet {
             note(&format!(
@@ -321,13 +325,18 @@ fn near_only(address: &str) -> Option<String> {
     })
 }
 
-fn write_new(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
+/// Root gives the file to the owner of the data directory, because the server must be able to read it.
+fn write_new(path: &Path, text: &str, mode: u32, data: &Path) -> std::io::Result<()> {
     use std::io::Write as _;
-    use std::os::unix::fs::OpenOptionsExt as _;
+    use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
     if path.exists() {
         std::fs::remove_file(path)?;
     }
     let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+    if rustix::process::geteuid().is_root() {
+        let owner = data.join("cluster").metadata()?;
+        fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
+    }
     file.write_all(text.as_bytes())?;
     file.sync_all()
 }

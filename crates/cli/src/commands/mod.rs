@@ -8,6 +8,7 @@ pub(crate) mod backup;
 mod batch;
 pub(crate) mod chaos;
 pub mod cluster;
+mod cluster_bootstrap;
 mod cluster_recover;
 pub(crate) mod collections;
 pub(crate) mod completions;
@@ -94,7 +95,7 @@ pub(crate) fn run(cli: Cli, run_node: crate::RunNode) -> Result<Exit, Failed> {
 
 /// Whether a command can change local state without calling a server.
 fn works_here(command: &Command) -> bool {
-    use cluster::Cluster::{Certificate, CreateCa, Init, InstallCa, Recover, Token};
+    use cluster::Cluster::{Bootstrap, Certificate, CreateCa, Init, InstallCa, Recover, Token};
     matches!(
         command,
         Command::Dev(_)
@@ -102,7 +103,9 @@ fn works_here(command: &Command) -> bool {
             | Command::Demo(_)
             | Command::Doctor(_)
             | Command::Man(_)
-            | Command::Cluster(Init(_) | Token(_) | Certificate(_) | CreateCa(_) | InstallCa(_) | Recover(_))
+            | Command::Cluster(
+                Init(_) | Bootstrap(_) | Token(_) | Certificate(_) | CreateCa(_) | InstallCa(_) | Recover(_)
+            )
     )
 }
 

@@ -272,7 +272,7 @@ pub const SETTINGS: &[Setting] = &[
         "bootstrap.create",
         Kind::Flag,
         "true",
-        "Allow creating a cluster when every peer is empty. Set it to `false` once the cluster exists, so that nodes wait if all their volumes are missing.",
+        "Allow creating a cluster when every peer is empty. With `false`, empty nodes wait for `outlast cluster bootstrap`, so that the loss of all volumes cannot go unnoticed.",
     ),
     setting(
         "bootstrap.backup",

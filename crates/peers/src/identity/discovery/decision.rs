@@ -11,6 +11,7 @@ use crate::Refusal;
 
 /// What a peer reports about itself.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "a wire message")]
 pub(super) struct Status {
     /// The id of its cluster; empty if it is not a member.
     #[prost(string, tag = "1")]
@@ -24,6 +25,9 @@ pub(super) struct Status {
     /// A hash of an empty node's `bootstrap.peers`.
     #[prost(string, tag = "4")]
     pub peer_list: String,
+    /// `outlast cluster bootstrap` has overridden `bootstrap.create` for this process.
+    #[prost(bool, tag = "5")]
+    pub may_create: bool,
 }
 
 /// One report for each entry of `bootstrap.peers`.
@@ -81,8 +85,9 @@ pub(super) fn decide(config: &Bootstrap, own: &Status, previous: &Round, round: 
     if let Some((at, _)) = empty.iter().find(|(_, it)| it.is_joining) {
         return wait(format!("{} is joining a cluster", name(*at)));
     }
-    match (config.create, me) {
-        (false, _) => wait("every peer is empty, and bootstrap.create is false".to_owned()),
+    match (config.create || own.may_create, me) {
+        (false, _) => wait("every peer is empty, and bootstrap.create is false; mount the missing volumes, or create an empty \
+             cluster with `outlast cluster bootstrap`".to_owned()),
         (true, 0) if previous == round => Decision::Found,
         (true, 0) => Decision::Confirm,
         (true, _) => wait(format!("every peer is empty; {} will create the cluster", name(0))),

@@ -33,6 +33,9 @@ struct Request {
     /// Absent in a probe.
     #[prost(message, optional, tag = "2")]
     join: Option<admission::Request>,
+    /// Permits an empty node to create the cluster. A member ignores it.
+    #[prost(bool, tag = "3")]
+    create: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -65,9 +68,18 @@ impl Client {
         address: &str,
         join: Option<admission::Request>,
     ) -> Result<Reply, Refusal> {
-        let limit = if join.is_some() { ANSWERED_WITHIN } else { PROBE_TIMEOUT };
-        let reply =
-            timeout(limit, Box::pin(self.exchange(address, join))).await.unwrap_or(Err(HandshakeError::Late));
+        self.send(address, Request { join, ..Request::default() }).await
+    }
+
+    pub(super) async fn permit_creation(&self, address: &str) -> Result<Status, Refusal> {
+        Ok(self.send(address, Request { create: true, ..Request::default() }).await?.status)
+    }
+
+    async fn send(&self, address: &str, request: Request) -> Result<Reply, Refusal> {
+        let limit = if request.join.is_some() { ANSWERED_WITHIN } else { PROBE_TIMEOUT };
+        let reply = timeout(limit, Box::pin(self.exchange(address, request)))
+            .await
+            .unwrap_or(Err(HandshakeError::Late));
         reply.map_err(|error| match error {
             HandshakeError::Refused(why) | HandshakeError::RefusedBy(why) => {
                 Refusal::new(why.code, format!("{address}: {}", why.text))
@@ -76,16 +88,12 @@ impl Client {
         })
     }
 
-    async fn exchange(
-        &self,
-        address: &str,
-        join: Option<admission::Request>,
-    ) -> Result<Reply, HandshakeError> {
+    async fn exchange(&self, address: &str, request: Request) -> Result<Reply, HandshakeError> {
         let stream = self.connector.connect(address).await.map_err(HandshakeError::Broken)?;
         let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.tls));
         let mut stream = connector.connect(tls::any_name(), stream).await.map_err(tls::classify_error)?;
         let proofs = self.secret.proofs(stream.get_ref().1).map_err(HandshakeError::Broken)?;
-        write_message(&mut stream, &Request { proof: proofs.client.as_bytes().to_vec(), join })
+        write_message(&mut stream, &Request { proof: proofs.client.as_bytes().to_vec(), ..request })
             .await
             .map_err(tls::classify_error)?;
         let reply: Reply =
@@ -106,6 +114,7 @@ fn wrong_secret() -> Refusal {
 pub(super) struct Authenticated {
     stream: TlsStream<TcpStream>,
     join: Option<admission::Request>,
+    pub(super) create: bool,
     reply: Reply,
 }
 
@@ -117,7 +126,7 @@ impl Authenticated {
         let request =
             timeout(PROBE_TIMEOUT, Incoming::new(HANDSHAKE_BYTES_MAX).read_message::<Request>(&mut stream))
                 .await;
-        let Request { proof, join } =
+        let Request { proof, join, create } =
             request.map_err(|_| HandshakeError::Late)?.map_err(tls::classify_error)?;
         let proofs = secret.ok_or_else(wrong_secret).and_then(SecretFile::read).and_then(|secret| {
             secret
@@ -130,6 +139,7 @@ impl Authenticated {
             Ok(proofs) => Ok(Self {
                 stream,
                 join,
+                create,
                 reply: Reply { proof: proofs.server.as_bytes().to_vec(), ..Reply::default() },
             }),
             Err(why) => {

@@ -35,7 +35,7 @@ pub(super) async fn serve(
     listener: &TcpListener,
     acceptor: TlsAcceptor,
     secret: SecretFile,
-    status: watch::Receiver<Status>,
+    status: watch::Sender<Status>,
 ) -> Infallible {
     let (permits, mut tasks) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
     loop {
@@ -46,6 +46,7 @@ pub(super) async fn serve(
             let _permit = permit;
             let stream = timeout(PROBE_TIMEOUT, acceptor.accept(stream)).await.ok()?.ok()?;
             let mut call = Authenticated::read(stream, Some(&secret)).await.ok()?;
+            status.send_modify(|it| it.may_create |= call.create);
             let current = status.borrow().clone();
             call.respond(current).await.ok()
         });

@@ -3,6 +3,7 @@
 //! `decision` holds the safety argument, `exchange` the protocol and `secret` its authentication. `listener` answers the
 //! probes of other empty nodes.
 
+mod creation;
 mod decision;
 mod exchange;
 mod listener;
@@ -22,6 +23,7 @@ use runtime::retry::RetryPolicy;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+pub use self::creation::{Creation, request_creation};
 use self::decision::{Decision, Round, Status, decide};
 use self::exchange::Client;
 pub use self::secret::SecretFile;
@@ -93,7 +95,7 @@ impl<'a> Discovery<'a> {
         let record = tokio::select! {
             biased;
             record = Box::pin(self.found_or_join()) => record?,
-            never = listener::serve(socket, acceptor, self.secret.clone(), self.status.subscribe()) => match never {},
+            never = listener::serve(socket, acceptor, self.secret.clone(), self.status.clone()) => match never {},
         };
         let what =
             if record.node == bootstrap::FIRST { "created a new cluster" } else { "joined the cluster" };

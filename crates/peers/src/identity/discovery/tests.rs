@@ -39,7 +39,12 @@ fn only_the_first_of_all_empty_peers_founds() {
     assert_eq!(decide(&config(), &empty(1), &with(Ok(empty(4))), &all), Decision::Confirm);
     waits(&config(), 2, all.clone(), "a will create");
     waits(&config(), 9, all.clone(), "no address");
-    waits(&Bootstrap { create: false, ..config() }, 1, all, "bootstrap.create");
+    let (manual, permitted) =
+        (Bootstrap { create: false, ..config() }, Status { may_create: true, ..empty(1) });
+    assert_eq!(decide(&manual, &permitted, &all, &all), Decision::Found);
+    let partial = with(Err(down.clone()));
+    assert!(matches!(decide(&manual, &permitted, &partial, &partial), Decision::Wait(_)));
+    waits(&manual, 1, all, "bootstrap.create");
     waits(&config(), 1, with(Err(down.clone())), "c is down");
     waits(&config(), 1, with(Err(Refusal::new(&codes::BOOTSTRAP_SECRET, ""))), "OL-5061");
     waits(&config(), 1, with(Ok(empty(2))), "the same node");

@@ -189,9 +189,9 @@ super::codes! { PEER_CODES
         "Give the workers of all sites the same app, with `outlast credential create NAME --app APP`."
     }
     Warning BOOTSTRAP_WAITING "OL-5060" "empty node is waiting for its bootstrap peers" {
-        "No member has admitted this node, and not every peer has reported that it is empty."
+        "No member has admitted this node, and either a peer has not reported that it is empty, or `bootstrap.create` is false."
         "The node is not ready and keeps trying. It creates no cluster, because a peer that does not respond may hold one."
-        "Start every node in `bootstrap.peers`, and check DNS and the peer port. If a member refuses the node, the message gives the reason."
+        "Start every node in `bootstrap.peers`, and check DNS and the peer port. If a member refuses the node, the message gives the reason. If every peer is empty, mount the missing volumes, or create an empty cluster with `outlast cluster bootstrap`."
     }
     Error BOOTSTRAP_SECRET "OL-5061" "bootstrap secret is unusable or does not match" {
         "`bootstrap.secret_file` is unreadable or too short, or a peer has another secret or none."
