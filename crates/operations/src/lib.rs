@@ -9,6 +9,7 @@ pub mod hosting;
 #[cfg(test)]
 mod layering_tests;
 pub mod offline;
+pub mod rebuild;
 pub mod recovery;
 pub mod unattended;
 pub mod upgrade;

@@ -16,6 +16,7 @@ use futures_util::future::BoxFuture;
 use node::catalog::credentials::Access;
 use node::{Hub, Node, Platform};
 use operations::backup::BackupService;
+use operations::rebuild::Rebuild;
 use partition::clock::timestamp;
 use platform::Clock;
 use runtime::config::Config;
@@ -49,6 +50,7 @@ pub struct NodeApi {
     pub(super) metrics: Arc<Metrics>,
     pub(super) addresses: Addresses,
     pub(super) started: Duration,
+    pub(super) rebuild: Rebuild,
     draining: watch::Sender<bool>,
     access: Arc<Access>,
 }
@@ -67,6 +69,7 @@ impl NodeApi {
             metrics,
             addresses,
             started,
+            rebuild: Rebuild::default(),
             draining,
             access,
         }

@@ -6,11 +6,12 @@ use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
 use http::{HeaderMap, header};
 use operations::admin::locks;
+use platform::real::Usage;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 use runtime::observe::metrics::{CLASSIC_TYPE, OPEN_METRICS_TYPE};
 
-use crate::extract::HubPath;
+use crate::extract::{HubPath, Params};
 use crate::permits::Need;
 use crate::problem::Problem;
 use crate::route_table::{Route, declare_routes, route};
@@ -39,13 +40,27 @@ async fn healthz() -> &'static str {
     "ok\n"
 }
 
+#[derive(serde::Deserialize)]
+struct ReadyQuery {
+    rebuilt: Option<bool>,
+}
+
 /// Readiness probe: succeeds while the node can serve requests.
 #[route(
     get, path = "/readyz",
     tag = "node", operation_id = "ready",
+    params(("rebuilt" = Option<bool>, Query, description = "Also fail until a node that has joined or rejoined holds its replicas.")),
     responses((status = 200, body = String, content_type = "text/plain"))
 )]
-async fn readyz(State(app): State<App>) -> Result<&'static str, Problem> {
+async fn readyz(State(app): State<App>, Params(query): Params<ReadyQuery>) -> Result<&'static str, Problem> {
+    let ready = check_ready(&app)?;
+    if query.rebuilt == Some(true) && !app.api.rebuild.is_complete(app.node()?).await {
+        return Err(Problem::new(&codes::NOT_READY, "the node's replicas are still being built"));
+    }
+    Ok(ready)
+}
+
+fn check_ready(app: &App) -> Result<&'static str, Problem> {
     match (app.api.is_ready(), app.api.serves()) {
         (true, true) if app.api.has_halted() => {
             Err(Problem::new(&codes::LOG_POISONED, "the node's write-ahead log has failed"))
@@ -71,7 +86,7 @@ async fn hub_readyz(State(app): State<App>, HubPath(hub): HubPath) -> Result<&'s
     if !app.node()?.serves_hub(&hub) {
         return Err(Problem::new(&codes::HUB_NOT_SERVED, "this node does not serve the task hub"));
     }
-    readyz(State(app)).await
+    check_ready(&app)
 }
 
 /// Returns Prometheus metrics.
@@ -82,6 +97,7 @@ async fn hub_readyz(State(app): State<App>, HubPath(hub): HubPath) -> Result<&'s
 )]
 async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, Problem> {
     app.allow(Action::Read, Resource::Node)?;
+    app.metrics.usage.set(Usage::measure(&app.api.config.node.data_dir));
     // A scrape of a node that is not ready still gets everything else.
     if app.api.is_ready() {
         set_instances(&app, &app.api.status().await);

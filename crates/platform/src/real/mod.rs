@@ -8,6 +8,7 @@ mod disk;
 mod entropy;
 mod ports;
 mod thread;
+mod usage;
 
 pub use alarm::{Alarm, alarm};
 pub use allocator::Allocator;
@@ -17,3 +18,4 @@ pub use disk::RealDisk;
 pub use entropy::RealEntropy;
 pub use ports::listener_of;
 pub use thread::lower_priority;
+pub use usage::Usage;

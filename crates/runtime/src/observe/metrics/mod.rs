@@ -17,6 +17,7 @@ mod link;
 mod reference;
 mod register;
 mod upgrade;
+mod usage;
 
 use std::fmt;
 
@@ -37,6 +38,7 @@ pub use link::{LinkGauges, LinkMetrics};
 pub use reference::reference_page;
 pub use register::{Described, Register};
 pub use upgrade::UpgradeMetrics;
+pub use usage::UsageMetrics;
 
 use hub::HubFamilies;
 
@@ -55,6 +57,8 @@ pub struct Metrics {
     registry: Registry,
     described: Vec<Described>,
     hubs: HubFamilies,
+    /// CPU, memory and disk space.
+    pub usage: UsageMetrics,
     /// WAL and table metrics.
     pub log: LogMetrics,
     /// Partitions and their leadership.
@@ -200,6 +204,7 @@ impl Metrics {
     pub fn new(version: &str, started: std::time::Duration) -> Self {
         let mut register = Register::new();
         register.build(version, started);
+        let usage = UsageMetrics::register(&mut register);
         let hubs = HubFamilies::register(&mut register);
         let log = LogMetrics::default();
         register.log(&log);
@@ -230,6 +235,7 @@ impl Metrics {
             registry,
             described,
             hubs,
+            usage,
             log,
             partitions,
             requests,

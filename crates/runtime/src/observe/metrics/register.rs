@@ -58,12 +58,24 @@ impl Register {
     }
 
     /// Registers a metric in seconds.
-    fn seconds(&mut self, name: &str, labels: &'static str, help: &'static str, metric: impl Metric) {
+    pub(super) fn seconds(
+        &mut self,
+        name: &str,
+        labels: &'static str,
+        help: &'static str,
+        metric: impl Metric,
+    ) {
         self.put(name, Some(Unit::Seconds), (labels, help), metric);
     }
 
     /// Registers a metric in bytes.
-    fn bytes(&mut self, name: &str, labels: &'static str, help: &'static str, metric: impl Metric) {
+    pub(super) fn bytes(
+        &mut self,
+        name: &str,
+        labels: &'static str,
+        help: &'static str,
+        metric: impl Metric,
+    ) {
         self.put(name, Some(Unit::Bytes), (labels, help), metric);
     }
 
