@@ -5,7 +5,8 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked --package outlast \
-    && strip -o /outlast target/release/outlast
+    && strip -o /outlast target/release/outlast \
+    && cargo run --locked --package xtask -- notices > /THIRD-PARTY-NOTICES
 
 # Not distroless: the Helm chart starts the server from a shell, and `kubectl cp` needs tar.
 FROM docker.io/library/debian:bookworm-slim
@@ -17,6 +18,7 @@ RUN groupadd --gid 10001 outlast \
     && install -d -o outlast -g outlast -m 0700 /var/lib/outlast
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /outlast /usr/local/bin/outlast
+COPY --from=build /THIRD-PARTY-NOTICES /usr/share/doc/outlast/
 COPY LICENSE /usr/share/doc/outlast/
 USER 10001:10001
 WORKDIR /var/lib/outlast

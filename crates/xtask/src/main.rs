@@ -31,6 +31,9 @@ usage: cargo xtask <task>
                       bench peers, python, instructions or tables runs a comparison
   dist                build the release binary with profile-guided optimisation
   package             build a tarball, a Debian package and a wheel; package --binary PATH uses an existing binary
+  notices             print the third-party notices that the packages carry
+  kubernetes          upgrade and recover the Helm chart under a real Kubernetes control plane;
+                      OUTLAST_BIN names an existing binary
   install-test        install the last commit from Git and from each package, and run it; needs root
   sdk-api             print the public API of the Rust SDK";
 
@@ -48,6 +51,8 @@ fn main() -> ExitCode {
         "upgrade" => test::upgrade::run(&rest),
         "bench" => bench::run(&rest),
         "package" => package::run(&rest),
+        "notices" => package::notices::text().map(|text| print!("{text}")),
+        "kubernetes" => test::kubernetes::run(),
         "install-test" => package::install::run(&rest),
         "dist" => dist::run().map(|server| println!("{}", server.display())),
         _ => {

@@ -2,6 +2,7 @@
 
 mod deb;
 pub(crate) mod install;
+pub(crate) mod notices;
 mod wheel;
 
 use std::fs::Permissions;
@@ -27,7 +28,7 @@ struct Staged {
     /// A directory for intermediate files.
     scratch: PathBuf,
     version: String,
-    /// The version of glibc on this machine, which the binary may need.
+    /// The oldest glibc that can load the binary.
     glibc: String,
 }
 
@@ -58,19 +59,18 @@ fn build(binary: &Path) -> Result<PathBuf> {
 }
 
 fn stage(binary: &Path) -> Result<Staged> {
-    let second_word =
-        |text: String| text.split_whitespace().nth(1).map(String::from).context("read a version");
-    let version = second_word(program(binary).args(&["--version"]).output()?)?;
-    let glibc = program("getconf")
-        .args(&["GNU_LIBC_VERSION"])
-        .output()
-        .context("packaging needs Linux with glibc")?;
+    let version = program(binary).args(&["--version"]).output()?;
+    let version = version.split_whitespace().nth(1).context("read the version")?.to_owned();
+    let needs =
+        program("readelf").args(&["--version-info"]).args(&[binary]).output().context("install binutils")?;
+    let glibc = newest_glibc(&needs).context("packaging needs a binary that is linked against glibc")?;
     let scratch = empty_directory(target().join("packaging"))?;
     let prefix = scratch.join(format!("outlast-{version}"));
 
     copy(binary, &prefix.join("bin/outlast"), 0o755)?;
     program("strip").args(&[prefix.join("bin/outlast")]).succeed()?;
     copy("LICENSE", &prefix.join("share/doc/outlast/copyright"), 0o644)?;
+    write(&prefix.join("share/doc/outlast").join(notices::FILE), notices::text()?, 0o644)?;
     copy("deploy/systemd/outlast.service", &prefix.join("lib/systemd/system/outlast.service"), 0o644)?;
     for (shell, path) in COMPLETIONS {
         write(&prefix.join(path), program(binary).args(&["completions", shell]).output()?, 0o644)?;
@@ -79,7 +79,18 @@ fn stage(binary: &Path) -> Result<Staged> {
     program(binary).args(&["man"]).args(&[&man]).succeed()?;
     program("gzip").args(&["-9nr"]).args(&[&man]).succeed()?;
     ignore_umask(&prefix)?;
-    Ok(Staged { prefix, scratch, version, glibc: second_word(glibc)? })
+    Ok(Staged { prefix, scratch, version, glibc })
+}
+
+/// The highest glibc symbol version in the output of `readelf --version-info`.
+fn newest_glibc(needs: &str) -> Option<String> {
+    let parse = |word: &str| -> Option<(u32, u32)> {
+        // Packed relocations have a marker instead of a number.
+        let version = word.strip_prefix("GLIBC_")?.replace("ABI_DT_RELR", "2.36");
+        let mut parts = version.split('.');
+        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    };
+    needs.split_whitespace().filter_map(parse).max().map(|(major, minor)| format!("{major}.{minor}"))
 }
 
 fn tarball(staged: &Staged, out: &Path) -> Result<PathBuf> {
@@ -114,4 +125,17 @@ fn write(path: &Path, content: impl AsRef<[u8]>, mode: u32) -> Result<()> {
         .and_then(|()| std::fs::write(path, content))
         .and_then(|()| std::fs::set_permissions(path, Permissions::from_mode(mode)))
         .with_context(|| format!("write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn glibc_versions_compare_as_numbers() {
+        let needs = "Name: GLIBC_2.9 Name: GLIBC_2.34 Name: GLIBC_2.2.5 Name: GCC_4.2.0";
+        assert_eq!(newest_glibc(needs).unwrap(), "2.34");
+        assert_eq!(newest_glibc("GLIBC_2.34 GLIBC_ABI_DT_RELR").unwrap(), "2.36");
+        assert_eq!(newest_glibc("No version information found in this file."), None);
+    }
 }

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::process::program;
 
-/// Creates an environment at `prefix` with `package`, given as `name=version`.
+/// Creates an environment at `prefix` with `package`, given as `name=version`. Separate several with spaces.
 pub(super) fn install(package: &str, prefix: &Path) -> Result<()> {
     let client = ["micromamba", "mamba", "conda"]
         .into_iter()
@@ -14,8 +14,9 @@ pub(super) fn install(package: &str, prefix: &Path) -> Result<()> {
         .with_context(|| format!("put micromamba, mamba or conda on the PATH to have {package} installed"))?;
     println!("installing {package} in {}", prefix.display());
     program(client)
-        .args(&["create", "--yes", "--override-channels", "--channel", "conda-forge", package, "--prefix"])
+        .args(&["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"])
         .args(&[prefix])
+        .args(&Vec::from_iter(package.split(' ')))
         .env("CONDA_PKGS_DIRS", crate::repository::in_target("conda-cache")?)
         .output()
         .with_context(|| format!("install {package} from conda-forge"))

@@ -12,6 +12,7 @@ mod dotnet;
 mod go;
 mod java;
 mod javascript;
+pub(crate) mod kubernetes;
 mod namespaces;
 pub(crate) mod peers;
 mod python;
