@@ -28,16 +28,17 @@ struct DocumentedCommand<'a> {
     is_whole: bool,
 }
 
-/// Extracts a page's commands. If it uses prompts, block lines without one are output.
+/// Extracts a page's commands. If it uses prompts, block lines without one are output, except in `sh` blocks.
 fn commands(page: &str) -> Vec<DocumentedCommand<'_>> {
-    let has_prompts = page.lines().any(|line| line.starts_with("$ "));
-    let mut in_block = false;
+    let has_prompts = page.lines().any(|line| line.trim_start().starts_with("$ "));
+    let (mut in_block, mut is_script) = (false, false);
     let mut found = Vec::new();
-    for line in page.lines() {
+    for line in page.lines().map(str::trim_start) {
         if line.starts_with("```") {
             in_block = !in_block;
+            is_script = line == "```sh";
         } else if in_block {
-            let typed = if has_prompts { line.strip_prefix("$ ") } else { Some(line) };
+            let typed = if has_prompts && !is_script { line.strip_prefix("$ ") } else { Some(line) };
             found.extend(typed.map(|text| DocumentedCommand { text, is_whole: true }));
         } else {
             found.extend(
