@@ -10,6 +10,7 @@
 //! archives/<archive>                                Descriptor
 //! data/<archive>/verified, superseded               Verification, Claim
 //! data/<archive>/floors/*, pins/*, forks/*          a time each
+//! data/<archive>/forks/copy.<archive>               Dispute
 //! data/<archive>/damage/*                           see `damage`
 //! data/<archive>/<lineage>/<partition>/head         Head
 //!                          .../log/<index>          Segment
@@ -227,8 +228,18 @@ impl Archive {
 
     /// The times stored in a folder of markers, with their paths, earliest first.
     pub(crate) async fn times(&self, folder: &str) -> Result<Vec<(Timestamp, String)>, Error> {
-        let (folder, mut times) = (self.path(folder), Vec::new());
-        for object in self.bucket.list(&folder).await? {
+        let folder = self.path(folder);
+        self.times_of(&folder, self.bucket.list(&folder).await?).await
+    }
+
+    /// [`Self::times`] for markers that were listed under a full path.
+    pub(crate) async fn times_of(
+        &self,
+        folder: &str,
+        markers: Vec<Listed>,
+    ) -> Result<Vec<(Timestamp, String)>, Error> {
+        let mut times = Vec::new();
+        for object in markers {
             let path = format!("{folder}/{}", object.name);
             let named = object.name.rsplit_once('-').and_then(|(seconds, nanos)| {
                 Some(Timestamp::new(seconds.parse().ok()?, nanos.parse().ok()?))

@@ -15,7 +15,7 @@ use crate::chain::Span;
 use crate::listing::END;
 use crate::partition_log::{PartitionLog, Position, is_within};
 use crate::stage::Meter;
-use crate::{Archive, Error, mutants, show_time};
+use crate::{Archive, Error, fork, mutants, show_time};
 
 const CONCURRENT_PARTITIONS: usize = 16;
 /// Each holds the listing of a whole log in memory.
@@ -63,9 +63,10 @@ impl Timeline {
     /// Finds the end of each log. [Pin](crate::retention::pin) it first if a cut is to be staged.
     pub async fn load(archive: &Archive) -> Result<Self, Error> {
         let logs = for_partitions((0..archive.partitions).map(|it| PartitionLog::load(archive, it)));
-        let (logs, floors, forks) = try_join3(logs, archive.times("floors"), archive.times("forks")).await?;
+        let (logs, floors, mixed) =
+            try_join3(logs, archive.times("floors"), fork::mixed_from(archive)).await?;
         let floor = floors.last().map(|(time, _)| *time);
-        let ceiling = forks.first().map(|(time, _)| time.minus(Duration::from_millis(1)));
+        let ceiling = mixed.map(|time| time.minus(Duration::from_millis(1)));
         Ok(Self { archive: archive.clone(), logs, floor, ceiling })
     }
 

@@ -65,7 +65,7 @@ pub async fn archived_point(
 
 /// The last entry to which one partition can be restored.
 pub async fn last_archived(archive: &Archive, partition: u32) -> Result<Option<LogId>, Error> {
-    if crate::writer::is_forked(archive).await? {
+    if crate::fork::mixed_from(archive).await?.is_some() {
         return Err(Error::Forked(format!("archive {}", archive.id)));
     }
     let Some(CutPoint { snapshot, index }) = archived_point(archive, partition, u64::MAX).await? else {

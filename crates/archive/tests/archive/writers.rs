@@ -1,7 +1,7 @@
 //! Two writers of one archive: successive leaders, and forked clusters.
 
-use archive::fork::FoundSegment;
-use archive::objects::Claim;
+use archive::fork::{Dispute, FoundSegment, Position, mixed_from};
+use archive::objects::{Claim, Head};
 use archive::{Error, writer};
 
 use crate::support::{MemoryStore, Objects, hub, sample, segment_path, time, wait};
@@ -52,6 +52,23 @@ fn restore_points_end_before_the_earliest_fork() {
     assert_eq!(store.ranges().unwrap(), [(10, 29)]);
     assert_eq!(store.restore(None).unwrap()[0], (5, leader.digests[&5]));
     assert!(matches!(store.restore(Some(30)), Err(Error::NoRestorePoint(_))));
+}
+
+#[test]
+fn a_dispute_stops_no_writer_and_lapses_when_the_other_copy_has_continued_its_partitions() {
+    let (_, [mut first, second]) = hub();
+    let (archive, index) = (&second.archive, second.progress.upto);
+    let positions =
+        [(0, first.progress.upto), (1, index)].map(|(at, upto)| (at, Position { upto, next: None }));
+    let dispute = Dispute { since: time(15).into(), until: time(30).into(), positions: positions.into() };
+    wait(dispute.save(archive, "b")).unwrap();
+    assert_eq!(wait(writer::is_forked(archive)), Ok(false));
+    let entries = first.work(20).pending.clone();
+    wait(writer::append(archive, 0, &first.progress, first.tail, entries)).unwrap();
+    for (through, expected) in [(30, Some(time(15))), (31, None)] {
+        wait(writer::put_head(archive, 1, Head { index, through: time(through).into() })).unwrap();
+        assert_eq!(wait(mixed_from(archive)), Ok(expected));
+    }
 }
 
 #[test]

@@ -24,6 +24,8 @@ const REPORT_WAIT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct ObjectStores {
     pub(super) node: Arc<Node>,
+    /// When this process started.
+    pub(super) started: engine::time::Timestamp,
     pub(super) hub_names: HubNames,
     pub(super) fork_checks: ForkChecks,
     clients: store::Stores,
@@ -35,6 +37,7 @@ impl ObjectStores {
     /// Connects to nothing until a location is used.
     pub fn new(node: Arc<Node>) -> Arc<Self> {
         Arc::new(Self {
+            started: node.now(),
             node,
             hub_names: HubNames::default(),
             fork_checks: ForkChecks::default(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::fork::{FoundSegment, Position};
+use archive::fork::{Dispute, FoundSegment, Position};
 use archive::history::{Cause, History, Record};
 use archive::{Archive, writer};
 use engine::catalog::backup::{BranchArchive, CutPoint};
@@ -28,6 +28,8 @@ use crate::backup::ObjectStores;
 
 /// How long a partition without a leader delays the first uploads of the others.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
+/// A copy that reaches the store notices another well within this time, and then writes no more heads.
+const NOTICED_WITHIN: Duration = Duration::from_secs(10 * 60);
 
 /// Lets the partition leaders of a node share their work on forks.
 #[derive(Debug, Default)]
@@ -48,6 +50,8 @@ struct Comparison {
     status: MaintenanceStatus,
     /// The newest segment, if another copy wrote it.
     foreign: Option<Position>,
+    /// The time of this copy's last command in the archive.
+    uploaded: Timestamp,
 }
 
 fn has_lost(state: &Maintenance) -> bool {
@@ -61,12 +65,12 @@ pub(in crate::backup) fn fork_error(hub: &str, state: &Maintenance) -> Option<Op
         "enable its backup again to see the next step".to_owned()
     } else if !has_lost(state) {
         format!("`outlast backup status {hub}` will show which copy continues")
-    } else if state.config.link.is_some() {
-        format!("stop this copy; `outlast hub restore {hub} --archive {own} --as {hub}-copy` reads its data")
     } else {
+        let unlink = state.config.link.as_ref().map(|_| format!(", run `outlast link delete {hub}` here,"));
         format!(
-            "stop this copy, or stop the other and take over with its data (`outlast hub restore {hub} --replace`) or \
-             with this one's (`outlast hub restore {hub} --archive {own} --replace`)"
+            "stop this copy, or stop the other{} and take over with the backup (`outlast hub restore {hub} --replace`) \
+             or with this copy's data (`outlast hub restore {hub} --archive {own} --replace`)",
+            unlink.unwrap_or_default()
         )
     };
     let why = format!("frozen, because another copy of this cluster writes archive {shared}; {next}");
@@ -74,6 +78,13 @@ pub(in crate::backup) fn fork_error(hub: &str, state: &Maintenance) -> Option<Op
 }
 
 impl ObjectStores {
+    /// Whether the hub has given way to a copy of this cluster.
+    pub(in crate::backup) async fn has_lost_fork(&self, view: &HubView) -> bool {
+        let Some(hub) = self.node.open_hub_of(view.id) else { return false };
+        let status = timeout(LEADER_WAIT, hub.maintenance(PartitionId(0))).await;
+        matches!(status, Ok(Ok(it)) if it.state.forked_from().is_some() && has_lost(&it.state))
+    }
+
     /// `None` if the partition does not upload to `url`.
     async fn compare(
         &self,
@@ -86,7 +97,7 @@ impl ObjectStores {
         }
         let (bucket, id) = (self.bucket(url)?, status.state.config.archive.clone());
         let archive = Archive::new(bucket, id, hub.lineage().0, hub.partitions());
-        let mut foreign = None;
+        let (mut foreign, mut unrecorded) = (None, None);
         if let Some(segment) = unrecorded_segment(&archive, partition.0, &status).await? {
             status = hub.maintenance(partition).await?;
             if status.state.config.archive != archive.id || !status.state.is_archiving() {
@@ -95,8 +106,10 @@ impl ObjectStores {
             let local =
                 hub.visit(partition, |it| (it.maintenance_status(), it.unarchived(writer::SEGMENT_BYTES)));
             foreign = is_foreign(&segment, &status, local.await.ok().as_ref()).then(|| segment.position());
+            unrecorded = segment.commands().last().filter(|_| foreign.is_none()).map(|it| it.1);
         }
-        Ok(Some(Comparison { archive, status, foreign }))
+        let uploaded = unrecorded.unwrap_or(status.state.progress.at).into();
+        Ok(Some(Comparison { archive, status, foreign, uploaded }))
     }
 
     /// Compares the partitions that have a leader and still upload.
@@ -224,25 +237,65 @@ impl ObjectStores {
                 .positions
                 .push(Position { upto, next: status.pending_since.filter(|_| foreign.is_none()) });
         }
+        let Some(divergence) = divergence(&compared).await? else { return Ok(record) };
         if history.survives_fork(&shared.id, &foreign) {
-            writer::mark_forked(shared, mixed_since(&compared).await?.unwrap_or(record.time())).await?;
+            writer::mark_forked(shared, divergence.earliest).await?;
             record.set_cause(Cause::Forked);
             record.positions.clear();
+        } else if let Some(dispute) = dispute(&compared, &record.positions, divergence, self.started) {
+            dispute.save(shared, &record.archive).await?;
         }
         Ok(record)
     }
 }
 
-/// The time from which an archive holds another copy's commands in place of this one's.
-async fn mixed_since(compared: &[Comparison]) -> Result<Option<Timestamp>, archive::Error> {
-    let mut times = Vec::new();
-    for (partition, Comparison { archive, status, foreign }) in (0..).zip(compared) {
+/// When an archive began to hold another copy's commands in place of this one's.
+#[derive(Clone, Copy)]
+struct Divergence {
+    /// A foreign segment may start with commands that both copies have.
+    earliest: Timestamp,
+    /// The first command that is known to be of one copy only.
+    certain: Option<Timestamp>,
+}
+
+/// `None` if no segment is foreign.
+async fn divergence(compared: &[Comparison]) -> Result<Option<Divergence>, archive::Error> {
+    let (mut times, mut certain) = (Vec::new(), Vec::new());
+    for (partition, Comparison { archive, status, foreign, .. }) in (0..).zip(compared) {
         if foreign.is_some() {
-            let progress = &status.state.progress;
+            let (progress, ours) = (&status.state.progress, status.pending_since);
             let first = FoundSegment::read(archive, partition, progress.upto + 1).await?;
-            times.push(first.and_then(|it| it.position().next).unwrap_or(progress.at));
-            times.extend(status.pending_since);
+            let theirs = first.and_then(|it| it.position().next);
+            times.push(theirs.unwrap_or(progress.at));
+            times.extend(ours);
+            if theirs.is_some() && theirs != ours {
+                certain.extend(theirs.into_iter().chain(ours));
+            }
         }
     }
-    Ok(times.into_iter().map(Timestamp::from).min())
+    let [earliest, certain] = [times, certain].map(|all| all.into_iter().map(Timestamp::from).min());
+    Ok(earliest.map(|earliest| Divergence { earliest, certain }))
+}
+
+/// What a copy may have uploaded since the fork. An old disk that was stale when it `started` has uploaded nothing.
+fn dispute(
+    compared: &[Comparison],
+    positions: &[Position],
+    Divergence { earliest, certain }: Divergence,
+    started: Timestamp,
+) -> Option<Dispute> {
+    let (apart, mut until) = (certain.map_or(started, |it| it.min(started)), earliest);
+    let mut disputed = BTreeMap::new();
+    for ((partition, it), position) in (0..).zip(compared).zip(positions) {
+        if it.foreign.is_none() && (started <= earliest || apart <= it.uploaded) {
+            let noticed = earliest.max(it.uploaded).plus(NOTICED_WITHIN);
+            until = until.max(noticed.min(it.status.now.into()));
+            disputed.insert(partition, *position);
+        }
+    }
+    (!disputed.is_empty()).then(|| Dispute {
+        since: earliest.into(),
+        until: until.into(),
+        positions: disputed,
+    })
 }

@@ -82,7 +82,7 @@ impl BackupService {
         let is_owner = record.is_owned_by(cluster, hub.lineage().0) && record.state() != State::Ended;
         let was_owner = record.transfers.iter().any(|transfer| transfer.archive == hub.backup.archive);
         // A catalog recovery can keep the hub's configuration and lose its link.
-        if !is_owner && !was_owner && hub.backup.link.is_none() {
+        if (!is_owner && !was_owner && hub.backup.link.is_none()) || self.stores.has_lost_fork(hub).await {
             return Ok(());
         }
         let own = if record.state() == State::Joining { self.node.config().link.lease_ms() } else { 0 };

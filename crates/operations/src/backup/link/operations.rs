@@ -7,7 +7,7 @@ use api::{FailoverPlan, FailoverRequest, HubLink, LinkState, SCHEMA, SwitchoverR
 use archive::history::{self, Cause, Histories, History};
 use archive::link::{LinkStore, Member, Record, Request, StandbyCut, State};
 use archive::objects::Descriptor;
-use archive::{Bucket, Error, Timeline, show_time};
+use archive::{Bucket, Error, Timeline, fork, show_time};
 use engine::catalog::backup::{ChangeLink, JoinLink, LinkConfig, LinkStep};
 use engine::catalog::{AdminOp, Command, is_hub_name};
 use engine::time::Timestamp;
@@ -391,11 +391,19 @@ impl BackupService {
                 warnings.extend(error.map(|error| format!("The standby has stopped following: {error}.")))
             }
         }
+        let (archive, _) = bucket.open(&record.archive).await?;
+        if let Some(at) = fork::mixed_from(&archive).await? {
+            warnings.push(format!(
+                "Two copies of the owner have written to the backup since {}, and this cluster may have a mix of both. \
+                 A restore from the backup takes the state before that.",
+                show_time(at)
+            ));
+        }
         let cut = if let Some(cut) = best_cut(&reports) {
             cut
         } else {
             warnings.push("The standby has no current copy, and must first download the backup.".to_owned());
-            let cut = Timeline::load(&bucket.open(&record.archive).await?.0).await?.cut(None).await?;
+            let cut = Timeline::load(&archive).await?.cut(None).await?;
             let (indexes, through) =
                 (cut.points.iter().map(|it| it.index).collect(), vec![cut.at.into(); cut.points.len()]);
             StandbyCut { indexes, through, ..StandbyCut::default() }

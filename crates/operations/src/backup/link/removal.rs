@@ -56,6 +56,13 @@ impl BackupService {
             let operation = if options.force { AdminOp::ForceDeleteLink } else { AdminOp::DeleteLink };
             let discarded = if options.discard_copy { "; discard copy" } else { "" };
             let event = audit_event(operation, hub, &format!("{}{discarded}", known.row.url));
+            // The link in the store belongs to the copy that has won.
+            if let Some(view) = known.view.as_ref().filter(|_| known.row.offline.is_none())
+                && self.stores.has_lost_fork(view).await
+            {
+                self.node.catalog().record_audit_event(by, event).await?;
+                return self.step_link(&known.row, LinkStep::Leave(())).await;
+            }
             if options.force {
                 self.node.catalog().record_audit_event(by, event).await?;
                 return Box::pin(self.force_delete(known)).await;
