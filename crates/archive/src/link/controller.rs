@@ -10,6 +10,7 @@ use std::time::Duration;
 use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
 use engine::time::Timestamp;
 
+use super::record::NO_REPORT;
 use super::{
     Heartbeat, LinkStore, Loss, Member, Record, StandbyCut, State, Transfer, freeze_reason, frozen_by,
 };
@@ -128,7 +129,7 @@ impl Controller {
         let is_standby = record.standby.cluster == me && record.state() != State::Ended;
         let proposal = match (host.lineage(), record.founding().filter(|_| record.owner.cluster == me)) {
             (Some(lineage), _) if record.is_owned_by(&me, lineage) => self.own(host, store, &record).await?,
-            (Some(lineage), _) => step_down(host, store, &record, lineage).await.map(|()| None)?,
+            (Some(lineage), _) => step_down(host, store, &record, lineage).await?,
             (None, Some(transfer)) => host.found(&record, transfer).await.map(|()| None)?,
             (None, None) if is_standby => self.stand_by(host, store, &record).await?,
             // This cluster was started from an old disk image. It becomes the standby after a failover.
@@ -235,8 +236,8 @@ impl Controller {
             return Ok(Some(abort));
         }
         if let Some(transfer) = record.transfers.last().filter(|transfer| transfer.lost.is_none()) {
-            // There is no report if this cluster lost the hub before it had founded it.
-            let Loss { requests, note } = store.loss(transfer.id).await?.unwrap_or_default();
+            let missing = || Loss { note: NO_REPORT.to_owned(), ..Loss::default() };
+            let Loss { requests, note } = store.loss(transfer.id).await?.unwrap_or_else(missing);
             return Ok(Some(record.amend(|it| (it.lost, it.note) = (Some(requests.len() as u64), note))));
         }
         let take_over = |cut| record.transfer(host.member(), cut, host.now());
@@ -284,12 +285,20 @@ async fn freeze(host: &dyn Host, record: &Record) -> Result<Record, Failure> {
 }
 
 /// Retires a hub that was superseded. The loss is stored first, because only that hub can report it.
-async fn step_down(host: &dyn Host, store: &LinkStore, record: &Record, lineage: u64) -> Result<(), Failure> {
+async fn step_down(host: &dyn Host, store: &LinkStore, record: &Record, lineage: u64) -> Proposal {
     host.maintain(Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
-    if let Some(transfer) = record.transfers.iter().find(|it| it.from_lineage == lineage && it.lost.is_none())
+    if let Some(transfer) = record.failover_from(lineage)
         && !mutants::active("owner-retired-without-its-tail")
     {
-        store.put_loss(transfer.id, &host.list_loss(transfer).await?).await?;
+        let loss = host.list_loss(transfer).await?;
+        store.put_loss(transfer.id, &loss).await?;
+        // An old disk of this cluster has answered for it.
+        if transfer.lost.is_some() {
+            let confirmed = store.loss(transfer.id).await?.filter(|it| *it == loss);
+            if let Some(revised) = record.revise(lineage, confirmed.as_ref()) {
+                return Ok(Some(revised));
+            }
+        }
     }
-    host.retire().await
+    host.retire().await.map(|()| None)
 }

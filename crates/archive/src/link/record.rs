@@ -6,13 +6,17 @@ use engine::partition::command::Moment;
 use engine::partition::maintenance::AdoptLineage;
 use engine::time::Timestamp;
 
-use super::Moved;
+use super::{Loss, Moved};
 use crate::mutants;
 
 /// The owner may start lineages in recoveries that it has not published yet.
 const LINEAGE_LEAP: u64 = 16;
 const UNCHECKED_QUEUES: &str =
     "Writes that were queued on unreachable nodes of the old owner are not listed.";
+pub(super) const NO_REPORT: &str =
+    "The old owner returned without the hub, perhaps from an old disk, and cannot list the loss.";
+const OTHER_COPY: &str = "Another copy of the old owner may have acknowledged requests that are not listed. It keeps \
+    them in a frozen or retired hub; see `outlast backup status` and `outlast hub list` there.";
 const TRANSFERS_KEPT: usize = 10;
 /// Added to a lease for nodes that have only just learned of the link.
 const LEASE_MARGIN: Duration = Duration::from_secs(2);
@@ -276,6 +280,29 @@ impl Record {
         self.transfers.push(transfer);
         let excess = self.transfers.len().saturating_sub(TRANSFERS_KEPT);
         self.transfers.drain(..excess);
+    }
+
+    /// The failover from the hub with this lineage, unless its receipt can no longer improve or claim too much.
+    pub(super) fn failover_from(&self, lineage: u64) -> Option<&Transfer> {
+        let is_open = |it: &Transfer| it.lost.is_none() || ["", NO_REPORT].contains(&it.note.as_str());
+        self.transfers.iter().find(|it| it.from_lineage == lineage && it.is_failover() && is_open(it))
+    }
+
+    /// The record that corrects a finished receipt, because its old owner has returned once more.
+    ///
+    /// `confirmed` is the stored report if this copy of the old owner has arrived at the same one.
+    pub fn revise(&self, lineage: u64, confirmed: Option<&Loss>) -> Option<Self> {
+        let known =
+            self.failover_from(lineage).filter(|it| it.lost.is_some() && self.state() != State::Ended)?;
+        let mut next = self.next(self.state());
+        let transfer = next.transfers.iter_mut().find(|it| it.id == known.id)?;
+        match confirmed {
+            Some(loss) => {
+                (transfer.lost, transfer.note) = (Some(loss.requests.len() as u64), loss.note.clone())
+            }
+            None => OTHER_COPY.clone_into(&mut transfer.note),
+        }
+        (next.transfers != self.transfers).then_some(next)
     }
 
     /// The record that adds to the last receipt.

@@ -30,8 +30,8 @@ const VOTERS_WAIT: Duration = Duration::from_secs(3);
 /// A partition without a leader must not delay the abort of a switchover.
 const FORK_CHECK_WAIT: Duration = Duration::from_secs(2);
 
-/// Copies of a data directory share their name in the records, so one that has forked must write none.
-fn refuse_fork(partitions: &[MaintenanceStatus]) -> Result<(), OperationError> {
+/// Copies of a data directory share their name in the records, so one that has forked must not act for the hub.
+pub(super) fn refuse_fork(partitions: &[MaintenanceStatus]) -> Result<(), OperationError> {
     if partitions.iter().flat_map(|it| &it.state.freezes).any(|it| forked_archive(it).is_some()) {
         let why = "another copy of this cluster has written to the hub's archive";
         return Err(OperationError::Coded(&codes::BACKUP_FORKED, why.to_owned()));

@@ -1,19 +1,24 @@
 //! Lists the client requests that a failover left behind.
 
-use archive::link::{Loss, LostRequest, Transfer};
+use std::time::Duration;
+
+use archive::link::{Heartbeat, Loss, LostRequest, Transfer};
 use archive::stage::standby::cut_point;
 use archive::stage::{Entries, Meter};
 use archive::{Archive, Error, Timeline};
 use engine::catalog::HubView;
 use engine::catalog::backup::CutPoint;
 use engine::partition::maintenance::Barrier;
+use engine::time::Timestamp;
 use futures_util::future::try_join_all;
 use node::Hub;
 use procedures::OperationError;
 use prost::Message;
 use runtime::observe::codes;
 
-use super::{refused, with_remedy};
+use super::host::refuse_fork;
+use super::relocation::MOVES_MAX;
+use super::{Link, refused, with_remedy};
 use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
 use crate::backup::replay::{client_request, for_each_applied};
@@ -22,6 +27,10 @@ use crate::backup::replay::{client_request, for_each_applied};
 const LISTED_BYTES_MAX: usize = 96 << 20;
 /// Entries per partition that a preliminary receipt reads.
 const PRELIMINARY_ENTRIES_MAX: u64 = 10_000;
+/// A heartbeat names no command that is this much newer than itself.
+const HEARTBEAT_SPAN: Duration = Duration::from_secs(60);
+const OLD_DISK: &str =
+    "The old owner lacks writes that its last heartbeat reported, so it runs on an old disk. ";
 
 /// The cut of a transfer, with the snapshots that lead to it.
 pub(super) async fn cut_points(archive: &Archive, transfer: &Transfer) -> Result<Vec<CutPoint>, Error> {
@@ -68,7 +77,11 @@ impl BackupService {
         let mut loss = if view.backup.archive == transfer.archive {
             match Box::pin(archive_barrier(view, hub, Barrier::default())).await {
                 Ok(ends) => {
-                    Box::pin(self.applied_beyond(self.stores.archive_of(view)?, transfer, ends)).await?
+                    let is_stale = Box::pin(self.lacks_reported_commands(view, transfer, &ends)).await?;
+                    let mut loss =
+                        Box::pin(self.applied_beyond(self.stores.archive_of(view)?, transfer, ends)).await?;
+                    loss.note.extend(is_stale.then_some(OLD_DISK));
+                    loss
                 }
                 Err(why) if [&codes::BACKUP_FORKED, &codes::RESTORE_REFUSED].contains(&why.code()) => {
                     Loss { note: format!("The old owner cannot archive its log: {why}. "), ..Loss::default() }
@@ -80,6 +93,8 @@ impl BackupService {
             Loss { note: note.to_owned(), ..Loss::default() }
         };
         if !loss.note.is_empty() {
+            // The copy that has written the archive may still report.
+            refuse_fork(&hub.maintenance_of_all().await?)?;
             loss.note += &format!(
                 "The old owner keeps its data in a deleted hub {:.44}-retired-N, which `outlast hub undelete` makes readable. ",
                 view.name
@@ -94,6 +109,57 @@ impl BackupService {
         loss.requests.extend(queued.requests);
         sort_by_time(&mut loss.requests);
         Ok(Loss { note: loss.note.trim_end().to_owned(), ..loss })
+    }
+
+    /// Whether the log that this cluster has just archived lacks a command of the owner's last heartbeat.
+    async fn lacks_reported_commands(
+        &self,
+        view: &HubView,
+        transfer: &Transfer,
+        ends: &[u64],
+    ) -> Result<bool, OperationError> {
+        let (archive, cluster) =
+            (self.stores.archive_of(view)?, self.node.catalog().backups().await?.cluster);
+        let beat = self.stores.link_store_at(&view.backup.url, &view.name)?.heartbeat(&cluster).await?;
+        let Some(Heartbeat { at, indexes, .. }) = beat.filter(|it| it.archive == archive.id) else {
+            return Ok(false);
+        };
+        let (at, started, meter) = (Timestamp::from(at), self.stores.started, Meter::default());
+        let latest = at.plus(HEARTBEAT_SPAN);
+        let latest = if at < started { latest.min(started) } else { latest };
+        for ((partition, index), (kept, end)) in (0..).zip(indexes).zip(transfer.cut.indexes.iter().zip(ends))
+        {
+            if index > *end {
+                return Ok(true);
+            } else if index > *kept {
+                let read = async {
+                    Entries::open(&archive, partition, (index - 1, index), &meter).await?.next_entry().await
+                };
+                match read.await {
+                    Ok(Some((_, Some(entry)))) if Timestamp::from(entry.at) <= latest => {}
+                    Ok(_) => return Ok(true),
+                    Err(why) if !why.is_damage() => return Err(why.into()),
+                    // The list reports it.
+                    Err(_) => {}
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Runs on a copy of the owner that a fork has frozen. A receipt that the other copy has completed lacks its writes.
+    pub(super) async fn dispute_receipt(&self, link: &Link) -> Result<(), OperationError> {
+        let (lineage, mut url) = (link.view.as_ref().map_or(0, |it| it.lineage().0), link.row.url.clone());
+        for _ in 0..MOVES_MAX {
+            let store = self.stores.link_store_at(&url, &link.row.hub)?;
+            let Some(newest) = store.newest().await? else { break };
+            if let Some(revised) = newest.revise(lineage, None) {
+                store.append(&revised).await?;
+            }
+            let Some(moved) = newest.moved else { break };
+            url = moved.url;
+        }
+        Ok(())
     }
 
     async fn applied_beyond(

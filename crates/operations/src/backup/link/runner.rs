@@ -189,7 +189,9 @@ async fn advance(
     }
     let (store, host) = (service.link_store(&link.row)?, NodeHost { service, link });
     let record = if reads {
-        Box::pin(host.check_not_forked()).await?;
+        if let Err(forked) = Box::pin(host.check_not_forked()).await {
+            return Box::pin(service.dispute_receipt(link)).await.and(Err(forked));
+        }
         controller.round(&host, &store, &link.record).await?
     } else {
         controller.act(&host, &store, link.record.clone()).await?
