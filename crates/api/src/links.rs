@@ -47,6 +47,10 @@ pub struct DeleteLinkQuery {
     pub force: bool,
     /// On the standby, erase its copy even if that may be the last one.
     pub discard_copy: bool,
+    /// Only give up the pending fence (OL-6038) in the store with this URL, attesting that it is permanently lost. The
+    /// hub's current link stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forget_store: Option<String>,
 }
 
 /// Parameters of a failover plan.

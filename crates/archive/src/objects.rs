@@ -32,6 +32,9 @@ pub struct Descriptor {
     /// A second copy of the archive's first history record, in case the store loses that.
     #[prost(message, optional, boxed, tag = "102")]
     pub founding: Option<Box<RecordCopy>>,
+    /// The hub's pending fences, which its next owner inherits.
+    #[prost(message, repeated, tag = "103")]
+    pub fences: Vec<engine::catalog::backup::PendingFence>,
 }
 
 /// A history record outside its history.

@@ -5,7 +5,7 @@
 
 use api::{
     CreateLinkRequest, DeleteLinkQuery, FailoverPlan, FailoverQuery, FailoverRequest, HubLink, LinkList,
-    LinkReceipt, SCHEMA, SwitchoverRequest,
+    LinkReceipt, SwitchoverRequest,
 };
 use axum::Json as JsonBody;
 use axum::extract::State;
@@ -39,8 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
 )]
 async fn list(State(app): State<App>) -> Result<JsonBody<LinkList>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let (links, warnings) = (app.backup()?.list_links().await?, app.backup()?.fence_warnings().await?);
-    Ok(JsonBody(LinkList { schema: SCHEMA, links, warnings }))
+    Ok(JsonBody(app.backup()?.list_links().await?))
 }
 
 /// Returns a task hub's link, with the standby's lag.

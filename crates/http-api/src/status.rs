@@ -111,13 +111,12 @@ impl NodeApi {
             let described = self.backup().ok()?.links_within(SOON);
             tokio::time::timeout(SOON * 2, described).await.ok()?.ok()
         };
-        let fences =
-            async { tokio::time::timeout(SOON, self.backup().ok()?.fence_warnings()).await.ok()?.ok() };
-        let both = fail_fast::around(Duration::ZERO, async { tokio::join!(biased; links, fences) });
-        let (mut status, (links, fences)) = tokio::join!(biased; self.status(), Box::pin(both));
-        // Not warnings, because nothing can clear them if the store is permanently lost.
-        status.notices.extend(fences.into_iter().flatten());
-        NodeStatus { links: links.unwrap_or_default(), ..status }
+        let links = Box::pin(fail_fast::around(Duration::ZERO, links));
+        let (mut status, list) = tokio::join!(biased; self.status(), links);
+        let Some(api::LinkList { links, warnings, .. }) = list else { return status };
+        // A pending fence may wait for weeks, which must not keep the cluster unhealthy.
+        status.notices.extend(warnings);
+        NodeStatus { links, ..status }
     }
 
     async fn assemble_status(&self) -> NodeStatus {

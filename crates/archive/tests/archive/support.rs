@@ -253,6 +253,7 @@ pub(crate) fn hub<const N: usize>() -> (Arc<MemoryStore>, [Leader; N]) {
         keep_days: 7,
         recovered_lineage: 0,
         founding: None,
+        fences: Vec::new(),
     };
     wait(store.bucket().describe(descriptor)).unwrap();
     let leaders = std::array::from_fn(|partition| {

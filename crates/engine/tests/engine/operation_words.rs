@@ -160,6 +160,11 @@ fn drill(line: &Line<'_>) -> DrillStep {
 fn founded(line: &Line<'_>) -> (CreateHub, Origin, AdoptLineage) {
     let (key, lineage) = (vec![1; HUB_KEY_BYTES].into(), line.number("lineage"));
     let cut = vec![CutPoint { snapshot: 5, index: 9 }];
+    let fence = |url: &str| engine::catalog::backup::PendingFence {
+        hub: line.word(2),
+        url: url.into(),
+        ..Default::default()
+    };
     (
         CreateHub { name: line.word(2), partitions: 1, key, ..CreateHub::default() },
         Origin {
@@ -169,6 +174,7 @@ fn founded(line: &Line<'_>) -> (CreateHub, Origin, AdoptLineage) {
             cut,
             rehearsal: line.value("rehearsal") == "yes",
             attested: line.value("attested") == "yes",
+            fences: line.value("fences").split_terminator(',').map(fence).collect(),
             ..Origin::default()
         },
         AdoptLineage { lineage, lease: 7, ..AdoptLineage::default() },

@@ -24,6 +24,8 @@ const BATCH_FOR: Duration = Duration::from_secs(1);
 struct Published {
     audit_number: u64,
     hubs: BTreeMap<HubId, (u64, CreateHub)>,
+    /// The ids of the pending fences. Descriptors list them, and they end without an audit event.
+    fences: Vec<u64>,
 }
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
@@ -44,6 +46,11 @@ struct Coordinator {
 impl Job for Coordinator {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
+            let fences =
+                Vec::from_iter(self.service.node.catalog().backups().await?.fences.iter().map(|it| it.id));
+            if fences != self.published.fences {
+                self.published = Published { fences, ..Published::default() };
+            }
             let settings = self.service.node.catalog().cluster_settings().await?;
             let audit_number = settings.audit_head.map_or(0, |last| last.number);
             if audit_number == self.published.audit_number {

@@ -97,15 +97,17 @@ impl ObjectStores {
         let placements = self.node.catalog().placements(view.id).await?;
         let recovered_lineage =
             placements.iter().filter_map(|it| it.founded).map(|it| it.lineage).max().unwrap_or(0);
+        let backups = self.node.catalog().backups().await?;
         let descriptor = Descriptor {
             archive: view.backup.archive.clone(),
-            cluster: self.node.catalog().backups().await?.cluster,
+            cluster: backups.cluster.clone(),
             lineage: view.lineage().0,
             hub: definition(view, &self.node.catalog().leases().await?),
             started: self.node.now().into(),
             keep_days: view.backup.keep_days,
             recovered_lineage,
             founding: None,
+            fences: Box::pin(self.fences_to_publish(view, &backups)).await?,
         };
         Ok(self.bucket(&view.backup.url)?.describe(descriptor).await?)
     }

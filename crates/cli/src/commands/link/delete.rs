@@ -27,6 +27,9 @@ pub(crate) struct Delete {
     /// On the standby, erase its copy even if that may be the last one
     #[arg(long)]
     discard_copy: bool,
+    /// Keep the current link, and only give up the pending fence (OL-6038) in this permanently lost store
+    #[arg(long, value_name = "URL", conflicts_with_all = ["discard_copy", "dry_run"])]
+    forget_store: Option<String>,
     /// Show the link without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -36,7 +39,21 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, force, discard_copy, dry_run, consent } = self;
+        let Self { name, force, discard_copy, forget_store, dry_run, consent } = self;
+        let query = api::DeleteLinkQuery { force, discard_copy, forget_store };
+        if let Some(url) = &query.forget_store {
+            consent
+                .check(&format!("forget {url}, whose return could then give task hub {name:?} two owners"))?;
+            client.send(api::delete_link(&name, &query)).await?;
+            global.hint(&format!(
+                "task hub {name:?} no longer waits for {url}; keep its former cluster stopped"
+            ));
+            output::print_done(
+                &serde_json::json!({"schema": api::SCHEMA, "hub": name, "forgotten": url}),
+                global,
+            )?;
+            return Ok(Exit::Done);
+        }
         let link = client.send(api::show_link(&name)).await?;
         match link.role {
             LinkRole::Owner if force => global.hint(
@@ -53,7 +70,7 @@ impl Delete {
             return status::print_link(&link, global);
         }
         consent.check(&format!("end the link of task hub {name:?} and discard the standby's copy"))?;
-        client.send(api::delete_link(&name, &api::DeleteLinkQuery { force, discard_copy })).await?;
+        client.send(api::delete_link(&name, &query)).await?;
         if force
             && matches!(link.state, LinkState::SwitchingOver | LinkState::FailingOver | LinkState::Promoting)
         {

@@ -84,6 +84,9 @@ fn hint_fences(warnings: &[api::Warning], global: &Global) {
     for api::Warning { code, detail, .. } in warnings {
         global.hint(&format!("warning: {code}: {}", cell::plain(detail)));
     }
+    if let Some(last) = warnings.last() {
+        global.hint(&format!("  next: {}", last.next));
+    }
 }
 
 pub(super) fn print_link(link: &Document<HubLink>, global: &Global) -> Result<Exit, Failed> {

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::LinkRow;
+use super::{LinkRow, Origin};
 use crate::catalog::{State, rows};
 use crate::partition::command::Moment;
 use crate::rows::{Key, KeyBuilder, Loaded, Range, Row, Transaction, decode};
@@ -21,13 +21,13 @@ pub struct PendingFence {
     /// The object store.
     #[prost(string, tag = "3")]
     pub url: String,
-    /// The link's last ownership record in this catalog.
+    /// The link's last ownership record in the cluster that acted without the store.
     #[prost(bytes = "bytes", tag = "4")]
     pub record: Bytes,
     /// Whether a standby was promoted. Otherwise an owner has left the link.
     #[prost(bool, tag = "5")]
     pub is_promotion: bool,
-    /// When it was added.
+    /// When that cluster acted.
     #[prost(message, required, tag = "6")]
     pub since: Moment,
 }
@@ -55,6 +55,18 @@ impl State<'_> {
         };
         self.tx.put(key(fence.id), &fence)?;
         Ok(())
+    }
+
+    /// Adds the fences of a new hub's source that this catalog lacks. Returns the origin without them.
+    pub(super) fn inherit_fences(&mut self, origin: &Origin) -> Loaded<Origin> {
+        let mut origin = origin.clone();
+        for fence in std::mem::take(&mut origin.fences) {
+            if !pending(&self.tx)?.into_iter().any(|it| PendingFence { id: fence.id, ..it } == fence) {
+                let id = self.next_backup_generation();
+                self.tx.put(key(id), &PendingFence { id, ..fence })?;
+            }
+        }
+        Ok(origin)
     }
 
     pub(super) fn remove_pending_fence(&mut self, id: u64) -> Loaded<()> {

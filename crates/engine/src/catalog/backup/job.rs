@@ -1,6 +1,6 @@
 //! The stored form of a restore, and the commands that advance it. Field numbers are never reused.
 
-use super::SetBackup;
+use super::{PendingFence, SetBackup};
 use crate::catalog::{AdminOp, AuditText, CreateHub};
 use crate::id::Lineage;
 use crate::partition::command::Moment;
@@ -60,6 +60,9 @@ pub struct Origin {
     /// The hub is a standby that was promoted without its store. From cluster version 6 on.
     #[prost(bool, tag = "8")]
     pub attested: bool,
+    /// The source's pending fences, which become this catalog's when the hub is created. From cluster version 6 on.
+    #[prost(message, repeated, tag = "9")]
+    pub fences: Vec<PendingFence>,
 }
 
 /// The owner of a hub when its restore was planned.

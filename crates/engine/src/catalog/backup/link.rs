@@ -217,7 +217,7 @@ impl ChangeLink {
             Some(Step::Offline(_) | Step::Relocate(_) | Step::Abandon(()) | Step::Settle(_)) => {
                 RELOCATION_SINCE
             }
-            Some(Step::Promote(it)) if it.origin.attested => RELOCATION_SINCE,
+            Some(Step::Promote(it)) if it.origin.attested || !it.origin.fences.is_empty() => RELOCATION_SINCE,
             Some(_) | None => BACKUP_SINCE,
         }
     }
@@ -417,7 +417,7 @@ impl State<'_> {
         }
         let id = HubId(link.reserved);
         let mut row = self.new_hub_row(id, &command)?;
-        row.origin = Some(origin.clone());
+        row.origin = Some(self.inherit_fences(origin)?);
         let backup = SetBackup { url: link.url.clone(), keep_days: *keep_days, ..SetBackup::default() };
         self.configure_backup(&mut row, &backup);
         self.restored_lease(id, &command, adopted, None)?;

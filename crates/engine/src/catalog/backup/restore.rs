@@ -123,7 +123,7 @@ impl State<'_> {
             return Ok(Some(refusal));
         }
         let mut row = self.new_hub_row(HubId(job.id), &command)?;
-        row.origin = Some(job.origin.clone());
+        row.origin = Some(self.inherit_fences(&job.origin)?);
         match &job.backup {
             Some(backup) => self.configure_backup(&mut row, backup),
             None => self.inherit_backup(&mut row),

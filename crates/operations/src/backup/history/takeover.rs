@@ -11,6 +11,7 @@ use engine::time::Timestamp;
 use procedures::OperationError;
 
 use super::watcher::CHECK_INTERVALS;
+use crate::backup::link::unfenced;
 use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
 use crate::backup::{BackupService, status};
 
@@ -92,6 +93,12 @@ impl BackupService {
                         .is_some_and(|it| it.is_cluster_restore() && it.taken_archive() == head.archive);
                 let (seen, archive) = (owner_activity(histories, history).await?, head.archive.clone());
                 origin.takeover = Some(Box::new(Takeover { url: url.to_owned(), archive, seen, of_cluster }));
+                if let Some((_, newest)) =
+                    history.owners().rev().find_map(|it| histories.archives.get(&it.archive))
+                {
+                    origin.fences = unfenced::inherited(newest, &catalog.backups.cluster);
+                    plan.warnings.extend(origin.fences.iter().map(unfenced::announce));
+                }
             }
             plan.warnings.push(format!(
                 "The thaw takes the hub over from cluster {}. If that cluster runs, it accepts writes until it next \

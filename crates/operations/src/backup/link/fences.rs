@@ -2,17 +2,18 @@
 //!
 //! Both clusters may have acted without the store. The hub's history decides between them: an owner that has recorded
 //! its departure no longer reads the store, so a promotion that comes later freezes its own hub.
+//!
+//! A later owner of the hub inherits the fence, and takes the same steps in the name of the cluster that acted.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Warning;
 use archive::Error;
 use archive::history::{self, Cause, History, LINK_CLAIMANT};
 use archive::link::{LinkStore, Moved, Record, State, Transfer};
 use archive::objects::Claim;
-use engine::catalog::HubView;
-use engine::catalog::backup::{LinkRow, LinkStep, PendingFence};
+use engine::catalog::backup::{LinkRow, LinkStep, PendingFence, SupersededName};
+use engine::catalog::{Command, HubView};
 use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
@@ -22,33 +23,12 @@ use runtime::observe::codes;
 
 use super::relocation::MOVES_MAX;
 use super::{Link, decode_record};
-use crate::backup::BackupService;
-use crate::backup::report::warning;
+use crate::backup::{BackupService, awaits_takeover};
 
 const RETRY_EVERY: Duration = Duration::from_secs(2);
 /// A store that has been away for this long is tried less often.
 const LOST_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 const RETRY_LOST_EVERY: Duration = Duration::from_secs(60);
-
-pub(super) fn describe(PendingFence { hub, url, is_promotion, .. }: &PendingFence) -> Warning {
-    let detail = if *is_promotion {
-        format!("the old owner of task hub {hub:?} is not fenced in {url} until that store returns")
-    } else {
-        format!(
-            "the link of task hub {hub:?} was deleted by force, and a failover through {url} would give it two owners"
-        )
-    };
-    warning(&codes::LINK_UNFENCED, detail)
-}
-
-impl BackupService {
-    /// One warning for each pending fence.
-    pub fn fence_warnings(&self) -> BoxFuture<'_, Result<Vec<Warning>, OperationError>> {
-        Box::pin(
-            async move { Ok(self.node.catalog().backups().await?.fences.iter().map(describe).collect()) },
-        )
-    }
-}
 
 pub(super) struct FenceJob {
     service: Arc<BackupService>,
@@ -69,6 +49,9 @@ impl Job for FenceJob {
             let fences = service.node.catalog().backups().await?.fences;
             let Some(fence) = fences.iter().find(|it| it.id == self.id) else { return Ok(Next::Done) };
             let attempt = Attempt { service, fence, own: decode_record(&fence.record)? };
+            if Box::pin(attempt.awaits_thaw()).await? {
+                return Ok(Next::Pause(RETRY_EVERY));
+            }
             let outcome = match attempt.own.transfers.last().filter(|_| fence.is_promotion) {
                 Some(transfer) => Box::pin(attempt.fence_old_owner(transfer)).await,
                 None => Box::pin(attempt.fence_standby()).await,
@@ -97,7 +80,7 @@ impl Job for FenceJob {
 struct Attempt<'a> {
     service: &'a BackupService,
     fence: &'a PendingFence,
-    /// The record under which this cluster went on without the store.
+    /// The record under which this cluster, or an earlier owner, went on without the store.
     own: Record,
 }
 
@@ -106,6 +89,27 @@ impl Attempt<'_> {
     async fn view(&self) -> Result<Option<HubView>, OperationError> {
         let hubs = self.service.node.catalog().hubs().await?;
         Ok(hubs.into_iter().find(|it| it.name == self.fence.hub && it.deleted.is_none()))
+    }
+
+    /// Whether the fence came with a restore that has not taken the hub over yet.
+    async fn awaits_thaw(&self) -> Result<bool, OperationError> {
+        let node = &self.service.node;
+        let is_restored = self.view().await?.and_then(|it| it.origin).is_some_and(|it| it.supersedes);
+        if !is_restored || node.catalog().backups().await?.cluster == self.own.owner.cluster {
+            return Ok(false);
+        }
+        let (view, hub) = node.current_hub(&self.fence.hub).await?;
+        awaits_takeover(&view, &hub).await
+    }
+
+    /// Remembers the store that names the owner, for the next step that status and restores give.
+    async fn note_owner(&self, view: HubView) -> Result<(), OperationError> {
+        let (url, known) = (self.fence.url.clone(), &self.own.archive);
+        let histories = self.service.stores.histories(&url, &view.name).await?;
+        let archive = histories.of_archive(known).map_or(known, |it| &it.head().archive).clone();
+        let entry = SupersededName { name: view.name, hub: view.id.0, url, archive };
+        self.service.node.catalog().commit_step(Command::SetSuperseded(entry), None).await?;
+        Ok(())
     }
 
     async fn link(&self) -> Result<Option<Link>, OperationError> {
@@ -141,8 +145,9 @@ impl Attempt<'_> {
     async fn yield_hub(&self) -> Result<bool, OperationError> {
         let (service, code) = (self.service, &codes::HUB_SUPERSEDED);
         if self.view().await?.is_some() {
-            let (_, hub) = Box::pin(service.node.current_hub(&self.fence.hub)).await?;
+            let (view, hub) = Box::pin(service.node.current_hub(&self.fence.hub)).await?;
             hub.maintain_all(&Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
+            Box::pin(self.note_owner(view)).await?;
         } else {
             let rival = &self.own.standby.cluster;
             // If both clusters have had the hub since, only one branch is left.
@@ -210,12 +215,24 @@ impl Attempt<'_> {
     /// Yields, unless this cluster has since taken the hub back from the standby, whose hub has this lineage.
     async fn yield_to_standby(&self, view: Option<&HubView>, lineage: u64) -> Result<bool, OperationError> {
         if let Some(view) = view.filter(|it| it.lineage().0 > lineage)
-            && (view.origin.as_ref().is_some_and(|it| it.supersedes || it.url == self.fence.url)
-                || self.continuation().await?.is_some_and(|(_, it)| it.involves(&self.own.standby.cluster)))
+            && Box::pin(self.succeeds_standby(view)).await?
         {
             return Ok(true);
         }
         self.yield_hub().await
+    }
+
+    /// A takeover from this side's own later backup does not count.
+    async fn succeeds_standby(&self, view: &HubView) -> Result<bool, OperationError> {
+        let (origin, rival) = (view.origin.as_ref(), &self.own.standby.cluster);
+        if origin.is_some_and(|it| it.url == self.fence.url || it.taken_url() == self.fence.url)
+            || self.continuation().await?.is_some_and(|(_, it)| it.involves(rival))
+        {
+            return Ok(true);
+        }
+        let Some(origin) = origin.filter(|it| it.supersedes) else { return Ok(false) };
+        let histories = self.service.stores.histories(origin.taken_url(), &view.name).await?;
+        Ok(histories.of_archive(origin.taken_archive()).is_some_and(|it| it.involves(rival)))
     }
 
     /// After a promotion: enters it wherever the old owner looks, which is elsewhere if that has moved the link.
@@ -317,7 +334,11 @@ impl Attempt<'_> {
     ) -> Result<bool, OperationError> {
         let is_live = entered.state() != State::Ended;
         match self.link().await? {
-            Some(link) if link.row.offline.is_some() && link.record.contains(transfer) => {
+            // A later failover without another store has a fence of its own.
+            Some(link)
+                if link.row.offline.is_some()
+                    && link.view.as_ref().is_some_and(|it| it.lineage().0 == self.own.lineage) =>
+            {
                 if is_live {
                     self.service.relocate(&link.row, url, entered).await?;
                 } else if link.record.transfers.last().is_some_and(|it| it.resumed_at.is_some()) {

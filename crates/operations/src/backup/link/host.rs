@@ -22,7 +22,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
-use super::{Link, loss, monitor, observed, refused};
+use super::{Link, loss, monitor, observed, refused, unfenced};
 use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
 
@@ -88,14 +88,17 @@ impl NodeHost<'_> {
     /// Creates the hub from the founders' tables.
     pub(super) async fn create_hub(
         &self,
-        Descriptor { archive, hub, keep_days, .. }: Descriptor,
+        source: Descriptor,
         transfer: &Transfer,
         cut: Vec<CutPoint>,
         founders: Vec<u64>,
     ) -> Result<(), OperationError> {
         let (Link { row, record, .. }, adopted) = (self.link, transfer.cut.adopted.clone());
+        let fences = unfenced::inherited(&source, &self.link.cluster);
+        let Descriptor { archive, hub, keep_days, .. } = source;
         let (lineage, attested) = (adopted.lineage, row.offline.is_some());
-        let origin = Origin { lineage, url: row.url.clone(), archive, cut, attested, ..Origin::default() };
+        let origin =
+            Origin { lineage, url: row.url.clone(), archive, cut, attested, fences, ..Origin::default() };
         let hub = self.fit(hub).await?;
         let promotion = Promotion { hub, origin, adopted, founders, keep_days, lease_ms: record.lease_ms };
         self.service.stores.forget_owner(&row.hub).await?;

@@ -19,11 +19,12 @@ mod removal;
 mod report;
 mod runner;
 mod stager;
+pub(super) mod unfenced;
 
 use std::sync::{Arc, OnceLock};
 
 use archive::link::{LinkStore, Member, Record};
-use engine::catalog::backup::{ChangeLink, LinkRow, LinkStep, ObservedRecord, PendingFence};
+use engine::catalog::backup::{Backups, ChangeLink, LinkRow, LinkStep, ObservedRecord, PendingFence};
 use engine::catalog::{Command, HubView};
 use node::for_each_open_hub;
 use node::leases::steps::BY;
@@ -60,6 +61,16 @@ struct Link {
 }
 
 impl Link {
+    fn new(row: &LinkRow, backups: &Backups, hubs: &[HubView]) -> Result<Self, OperationError> {
+        Ok(Self {
+            row: row.clone(),
+            record: decode_record(&row.observed.record)?,
+            cluster: backups.cluster.clone(),
+            view: hubs.iter().find(|view| view.name == row.hub).cloned(),
+            fences: backups.fences.iter().filter(|it| it.hub == row.hub).cloned().collect(),
+        })
+    }
+
     fn is_owner(&self) -> bool {
         self.record.owner.cluster == self.cluster
     }
@@ -120,16 +131,13 @@ pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: S
 impl BackupService {
     async fn link(&self, hub: &str) -> Result<Link, OperationError> {
         let backups = self.node.catalog().backups().await?;
-        let Some(row) = backups.links.into_iter().find(|row| row.hub == hub) else {
+        let Some(row) = backups.links.iter().find(|row| row.hub == hub) else {
             let mut why = format!("task hub {hub:?} has no link in this cluster");
-            let pending = backups.fences.iter().filter(|it| it.hub == hub).map(fences::describe);
+            let pending = backups.fences.iter().filter(|it| it.hub == hub).map(unfenced::describe);
             why.extend(pending.map(|it| format!("; {}: {}", it.code, it.detail)));
             return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
         };
-        let record = decode_record(&row.observed.record)?;
-        let view = self.node.catalog().hubs().await?.into_iter().find(|view| view.name == hub);
-        let fences = backups.fences.into_iter().filter(|it| it.hub == hub).collect();
-        Ok(Link { row, record, cluster: backups.cluster, view, fences })
+        Link::new(row, &backups, &self.node.catalog().hubs().await?)
     }
 
     fn link_store(&self, row: &LinkRow) -> Result<LinkStore, OperationError> {

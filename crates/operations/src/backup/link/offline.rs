@@ -12,7 +12,7 @@ use procedures::OperationError;
 use super::host::NodeHost;
 use super::operations::{ALIVE_WITHIN, plan_of};
 use super::stager::{Report, Task, best_copy};
-use super::{Link, observed, refused};
+use super::{Link, observed, refused, unfenced};
 use crate::backup::BackupService;
 
 fn no_copy(hub: &str) -> OperationError {
@@ -72,6 +72,7 @@ impl BackupService {
             "Writes that reached the store but not this cluster are lost too.".to_owned(),
             "The hub has no backup until the store returns, or you enable one elsewhere.".to_owned(),
         ];
+        warnings.extend(unfenced::inherited(&descriptor, &link.cluster).iter().map(unfenced::announce));
         if seen.is_some() {
             warnings.push(format!("The store responds. `outlast link failover {hub}` may lose less."));
         }

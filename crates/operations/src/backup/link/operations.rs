@@ -18,7 +18,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
-use super::{Link, observed, refused, report, with_remedy};
+use super::{Link, observed, refused, report, unfenced, with_remedy};
 use crate::admin::check_lock;
 use crate::backup::report::millis;
 use crate::backup::{BackupService, Location, require_cluster_version};
@@ -391,7 +391,8 @@ impl BackupService {
                 warnings.extend(error.map(|error| format!("The standby has stopped following: {error}.")))
             }
         }
-        let (archive, _) = bucket.open(&record.archive).await?;
+        let (archive, descriptor) = bucket.open(&record.archive).await?;
+        warnings.extend(unfenced::inherited(&descriptor, &link.cluster).iter().map(unfenced::announce));
         if let Some(at) = fork::mixed_from(&archive).await? {
             warnings.push(format!(
                 "Two copies of the owner have written to the backup since {}, and this cluster may have a mix of both. \

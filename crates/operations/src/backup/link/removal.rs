@@ -42,6 +42,9 @@ impl BackupService {
         by: &'a str,
     ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
+            if let Some(store) = &options.forget_store {
+                return Box::pin(self.forget_store(hub, store, options.force, by)).await;
+            }
             let known = self.link(hub).await?;
             if !options.discard_copy && Box::pin(self.may_be_last_copy(&known, None)).await {
                 return Err(OperationError::Coded(

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use api::{HubLink, LinkPartition, LinkReceipt, LinkRole, LinkState, SCHEMA, TransferKind, Warning};
+use api::{
+    HubLink, LinkList, LinkPartition, LinkReceipt, LinkRole, LinkState, SCHEMA, TransferKind, Warning,
+};
 use archive::link::{Heartbeat, LostRequest, StandbyCut, State, Transfer};
 use archive::show_time;
 use engine::catalog::backup::Transferred;
@@ -12,7 +14,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Report, Task, best_copy, best_cut};
-use super::{Link, fences, loss};
+use super::{Link, loss, unfenced};
 use crate::backup::BackupService;
 use crate::backup::report::{millis, progress, recorded, warning};
 
@@ -114,33 +116,27 @@ struct StandbyView {
 }
 
 impl BackupService {
-    /// Every link of this cluster.
-    pub fn list_links(&self) -> BoxFuture<'_, Result<Vec<HubLink>, OperationError>> {
+    /// Every link and pending fence of this cluster.
+    pub fn list_links(&self) -> BoxFuture<'_, Result<LinkList, OperationError>> {
         self.links_within(STORE_WAIT)
     }
 
-    /// Every link, without what the store and the standby's nodes do not answer within `wait`.
-    pub fn links_within(&self, wait: Duration) -> BoxFuture<'_, Result<Vec<HubLink>, OperationError>> {
+    /// The same, without what the store and the standby's nodes do not answer within `wait`.
+    pub fn links_within(&self, wait: Duration) -> BoxFuture<'_, Result<LinkList, OperationError>> {
         Box::pin(async move {
-            let rows = self.node.catalog().backups().await?.links;
-            let described: Vec<_> = rows.iter().map(|row| self.link_within(&row.hub, wait)).collect();
-            let mut links = join_all(described).await;
-            links.retain(|link| !link.as_ref().is_err_and(|error| error.code() == &codes::LINK_NOT_FOUND));
-            links.into_iter().collect()
+            let backups = self.node.catalog().backups().await?;
+            let hubs = if backups.links.is_empty() { Vec::new() } else { self.node.catalog().hubs().await? };
+            let links: Vec<Link> =
+                backups.links.iter().map(|row| Link::new(row, &backups, &hubs)).collect::<Result<_, _>>()?;
+            let described: Vec<_> = links.iter().map(|link| self.describe_within(link, wait)).collect();
+            let warnings = backups.fences.iter().map(unfenced::describe).collect();
+            Ok(LinkList { schema: SCHEMA, links: join_all(described).await, warnings })
         })
     }
 
     /// A link's state, and what a failover would lose now.
     pub fn show_link<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Result<HubLink, OperationError>> {
-        self.link_within(hub, STORE_WAIT)
-    }
-
-    fn link_within<'a>(
-        &'a self,
-        hub: &'a str,
-        wait: Duration,
-    ) -> BoxFuture<'a, Result<HubLink, OperationError>> {
-        Box::pin(async move { Ok(Box::pin(self.describe_within(&self.link(hub).await?, wait)).await) })
+        Box::pin(async move { Ok(Box::pin(self.describe_link(&self.link(hub).await?)).await) })
     }
 
     pub(super) async fn link_heartbeat(&self, link: &Link, cluster: &str) -> Option<Heartbeat> {
@@ -238,7 +234,7 @@ impl BackupService {
             problem: unfinished_takeover(link, seen)
                 .or(problem)
                 .or(silent.or(replaced).or(late).map(|cause| warning(&codes::LINK_DEGRADED, cause))),
-            warnings: link.fences.iter().map(fences::describe).collect(),
+            warnings: link.fences.iter().map(unfenced::describe).collect(),
             aborted: Some(record.request.aborted.clone()).filter(|why| !why.is_empty()),
             receipts: record.transfers.iter().map(|transfer| summary(&row.hub, transfer)).collect(),
         }

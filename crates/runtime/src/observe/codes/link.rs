@@ -42,9 +42,9 @@ super::codes! { LINK_CODES
         "If no cluster passes the probe, run `outlast link status` and `outlast backup status`."
     }
     Warning LINK_UNFENCED "OL-6038" "the other cluster of a link is not fenced" {
-        "This cluster has taken the hub over, or has left its link, without the backup store."
+        "This cluster or an earlier owner has taken the hub over, or has left its link, without the backup store."
         "Nothing stops the other cluster from serving the hub too. This cluster writes the fence when the store returns."
-        "Keep an old owner stopped, and do not fail over to a former standby. If the store is lost, run `outlast backup enable HUB --to URL` with a new location."
+        "Keep an old owner stopped, and do not fail over to a former standby. Give this cluster access to the store. If that is permanently lost, move the backup with `outlast backup enable HUB --to NEW`, and run `outlast link delete HUB --forget-store OLD`."
     }
     Error LINK_REPLACED "OL-6039" "another standby has replaced this former owner" {
         "The hub was failed over without the store, and its link has a new standby."
