@@ -198,9 +198,12 @@ impl LocalCatalog {
                 record.recovered.extend(job.partitions.iter().map(|it| (it.partition, it.selected.commit)));
             }
         } else if let Some(origin) = &hub.origin {
-            record.set_cause(Cause::Restored);
+            let restore = self.backups.restores.iter().find(|job| job.id == hub.id.0);
+            let is_promoted =
+                origin.attested || (hub.backup.link.is_some() && restore.is_none() && !origin.supersedes);
+            record.set_cause(if is_promoted { Cause::Promoted } else { Cause::Restored });
             (record.parent, record.cut) = (origin.archive.clone(), origin.cut.clone());
-            record.cut_at = self.backups.restores.iter().find(|job| job.id == hub.id.0).map(|job| job.at);
+            record.cut_at = restore.map(|job| job.at);
         }
         record
     }

@@ -106,6 +106,7 @@ async fn delete(
     let by = app.caller()?.name().to_owned();
     if !deletion.permanent {
         app.allow(Action::Administer, Resource::Hub(&name))?;
+        refuse_standby(&app, &name).await?;
         return Ok(JsonBody(app.api.delete_hub(name, by).await?).into_response());
     }
     app.allow(Action::Recover, Resource::Hub(&name))?;
@@ -113,8 +114,23 @@ async fn delete(
         let detail = format!("to remove {name:?} permanently, repeat its name as confirm={name}");
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
     }
+    refuse_standby(&app, &name).await?;
     Box::pin(app.node()?.remove_hub(&name, &by)).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+async fn refuse_standby(app: &App, name: &str) -> Result<(), Problem> {
+    let node = app.node()?;
+    if node.catalog().cached().hubs.iter().all(|it| it.name != name)
+        && let node::HubError::Standby(_, owner) = Box::pin(node.missing_hub(name)).await
+    {
+        let detail = format!(
+            "this cluster is the standby of task hub {name:?}, whose owner is at {owner}; to discard its copy, run \
+             `outlast link delete {name}`"
+        );
+        return Err(Problem::new(&codes::LINK_REFUSED, detail));
+    }
+    Ok(())
 }
 
 /// Undeletes a soft-deleted task hub.

@@ -63,7 +63,7 @@ impl BackupService {
             // After the freezes, so that none is newer than this list. `thaw` notices a replacement that has ended.
             let jobs = self.node.catalog().backups().await?.restores;
             if reasons.contains(FROZEN_SUPERSEDED) {
-                return Err(OperationError::Superseded(name.to_owned()));
+                return Err(OperationError::Coded(&codes::HUB_SUPERSEDED, self.locate_owner(&view).await));
             }
             if view.backup.link.is_some() && reasons.iter().any(|reason| frozen_by(reason).is_some()) {
                 return Err(OperationError::RestoreRefused(format!(

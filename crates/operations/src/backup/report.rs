@@ -105,6 +105,9 @@ impl BackupService {
             let problem = problem.or_else(|| Some((&codes::BACKUP_KEY, key.clone().err()?)));
             let problem = match problem {
                 None => self.name_warning(&view.name).await,
+                Some((code, _)) if *code == codes::HUB_SUPERSEDED => {
+                    Some(warning(code, self.locate_owner(view).await))
+                }
                 Some((code, detail)) => Some(warning(code, name_hub(&detail, &view.name))),
             };
             let config = Some(&view.backup).filter(|it| it.is_enabled());

@@ -88,7 +88,12 @@ impl Recovered {
                 let problem = format!("it is unknown whether {url} holds newer task hubs or archives: {why}");
                 vec![Omission { problem, remedy: None }]
             };
-            for omission in found.unwrap_or_else(unknown) {
+            for omission in found
+                .unwrap_or_else(unknown)
+                .into_iter()
+                .flat_map(|it| [self.unlink(&it), Some(it)])
+                .flatten()
+            {
                 if !all.contains(&omission) {
                     all.push(omission);
                 }
@@ -152,6 +157,16 @@ impl Recovered {
             Some(_) => "--replace".to_owned(),
         };
         format!("outlast hub restore {hub} --from {url} --archive {archive} {target}")
+    }
+
+    /// The step that must precede a remedy which replaces a linked hub.
+    fn unlink(&self, next: &Omission) -> Option<Omission> {
+        let words = next.remedy.as_ref()?.strip_prefix("outlast hub restore ")?.strip_suffix(" --replace")?;
+        let (hub, _) = words.split_once(' ')?;
+        let is_linked = self.backups.links.iter().any(|it| it.hub == hub)
+            || self.hubs.iter().any(|it| it.name == hub && it.backup.link.is_some());
+        let problem = format!("task hub {hub:?} is linked, and cannot be replaced until its link has ended");
+        is_linked.then(|| omission(problem, format!("outlast link delete {hub}")))
     }
 
     fn of_history(&self, url: &str, history: &History, cluster: &str) -> Option<Omission> {

@@ -35,8 +35,10 @@ impl BackupService {
             let view = catalog.hubs.iter().find(|hub| hub.name == *name);
             let own = view.map(|it| &it.backup).filter(|it| it.is_enabled());
             let origin = view.and_then(|it| it.origin.as_ref());
+            let link = catalog.backups.links.iter().find(|it| it.hub == *name);
             let url = (selector.from.as_ref())
                 .or(own.map(|it| &it.url))
+                .or(link.map(|it| &it.url))
                 .or(origin.filter(|it| it.rehearsal).map(|it| &it.url))
                 .or(catalog.backups.default.as_ref().map(|it| &it.url))
                 .ok_or_else(|| OperationError::Disabled(name.clone()))?;

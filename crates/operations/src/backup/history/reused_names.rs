@@ -36,6 +36,14 @@ fn warning(view: &HubView, entry: &SupersededName) -> Option<(&'static Code, Str
 }
 
 impl BackupService {
+    /// Says where a superseded hub's owner is recorded, which may be a store that the hub has left.
+    pub(in crate::backup) async fn locate_owner(&self, view: &HubView) -> String {
+        let entries = self.node.catalog().backups().await.map(|it| it.superseded).unwrap_or_default();
+        let url = entries.iter().find(|it| it.hub == view.id.0).map_or(&view.backup.url, |it| &it.url);
+        let (name, url) = (&view.name, if url.is_empty() { "URL" } else { url.as_str() });
+        format!("another cluster owns task hub {name:?}; see `outlast backup list {name} --from {url}`")
+    }
+
     /// The warning for a hub, if it needs one. It does not read the store.
     pub fn name_warning<'a>(&'a self, hub: &'a str) -> BoxFuture<'a, Option<api::Warning>> {
         Box::pin(async move {

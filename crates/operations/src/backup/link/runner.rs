@@ -154,6 +154,14 @@ fn with_lost_store_remedy(error: OperationError, link: &Link) -> OperationError 
     }
     let hub = &link.row.hub;
     let remedy = match link.view {
+        Some(_)
+            if link.is_owner() && link.record.transfers.last().is_some_and(|it| it.resumed_at.is_none()) =>
+        {
+            format!(
+                "If the store is lost, run `outlast link delete {hub} --force`, `outlast backup enable {hub} --to URL` and \
+             `outlast hub thaw {hub}`"
+            )
+        }
         Some(_) => {
             format!("If the store is lost, `outlast backup enable {hub} --to URL` gives the next steps")
         }

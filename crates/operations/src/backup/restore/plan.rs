@@ -68,7 +68,10 @@ impl BackupService {
             )));
         }
         if backups.links.iter().any(|link| link.hub == *name) {
-            return Err(HubError::Barred(engine::catalog::Refusal::Linked).into());
+            let why = format!(
+                "task hub {name:?} is linked; run `outlast link delete {name}` first, or restore it under another name with --as"
+            );
+            return Err(OperationError::Coded(&runtime::observe::codes::LINK_REFUSED, why));
         }
         let replaced = Self::check_target(target, &layout)?;
         let source = &point.descriptor;
