@@ -83,7 +83,8 @@ impl BackupService {
         let was_owner = record.transfers.iter().any(|transfer| transfer.archive == hub.backup.archive);
         // A catalog recovery can keep the hub's configuration and lose its link.
         if (!is_owner && !was_owner && hub.backup.link.is_none()) || self.stores.has_lost_fork(hub).await {
-            return Ok(());
+            let has_forked = self.node.catalog().backups().await?.branches.contains(&hub.backup.archive);
+            return if has_forked { Box::pin(self.dispute_receipt(hub)).await } else { Ok(()) };
         }
         let own = if record.state() == State::Joining { self.node.config().link.lease_ms() } else { 0 };
         let config = LinkConfig { cluster: cluster.to_owned(), lease_ms: record.lease_ms.max(own) };

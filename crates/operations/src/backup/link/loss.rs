@@ -18,7 +18,7 @@ use runtime::observe::codes;
 
 use super::host::refuse_fork;
 use super::relocation::MOVES_MAX;
-use super::{Link, refused, with_remedy};
+use super::{refused, with_remedy};
 use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
 use crate::backup::replay::{client_request, for_each_applied};
@@ -148,10 +148,10 @@ impl BackupService {
     }
 
     /// Runs on a copy of the owner that a fork has frozen. A receipt that the other copy has completed lacks its writes.
-    pub(super) async fn dispute_receipt(&self, link: &Link) -> Result<(), OperationError> {
-        let (lineage, mut url) = (link.view.as_ref().map_or(0, |it| it.lineage().0), link.row.url.clone());
+    pub(super) async fn dispute_receipt(&self, view: &HubView) -> Result<(), OperationError> {
+        let (lineage, mut url) = (view.lineage().0, view.backup.url.clone());
         for _ in 0..MOVES_MAX {
-            let store = self.stores.link_store_at(&url, &link.row.hub)?;
+            let store = self.stores.link_store_at(&url, &view.name)?;
             let Some(newest) = store.newest().await? else { break };
             if let Some(revised) = newest.revise(lineage, None) {
                 store.append(&revised).await?;

@@ -197,8 +197,8 @@ async fn advance(
     }
     let (store, host) = (service.link_store(&link.row)?, NodeHost { service, link });
     let record = if reads {
-        if let Err(forked) = Box::pin(host.check_not_forked()).await {
-            return Box::pin(service.dispute_receipt(link)).await.and(Err(forked));
+        if let (Err(forked), Some(view)) = (Box::pin(host.check_not_forked()).await, &link.view) {
+            return Box::pin(service.dispute_receipt(view)).await.and(Err(forked));
         }
         controller.round(&host, &store, &link.record).await?
     } else {
