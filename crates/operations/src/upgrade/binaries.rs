@@ -7,7 +7,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -169,10 +169,12 @@ impl Binaries {
         }
         let running = self.running().await?;
         for (from, hash) in [(own_binary(), running), (self.resolve(source), hash)] {
-            let (to, hash) = (self.path(hash), hash.to_owned());
-            if !to.exists() {
+            if !self.path(hash).exists() {
+                let (to, hash) = (self.path(hash), hash.to_owned());
                 spawn_blocking(move || install(&from?, &to, &hash)).await??;
             }
+            // Whatever the umask: after a rollback, an earlier release runs its own binary as `hosting.user`.
+            fs::set_permissions(self.path(hash), fs::Permissions::from_mode(0o755))?;
         }
         // The data directory may be mounted `noexec`, which must not be discovered after the node has stopped.
         check_runs(&self.path(running)).await
