@@ -38,7 +38,10 @@ pub struct ServiceDefinition {
     pub command: Option<Vec<String>>,
     /// Environment variables to set. Their values are never returned.
     pub env: BTreeMap<String, String>,
-    /// Environment variables to remove.
+    /// Environment variables that each node reads from a file, as paths within its `hosting.secrets_dir`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
+    /// Environment variables to remove, including secret ones.
     pub unset_env: Vec<String>,
     /// The task hub that the instances get a credential for. The default is `default`.
     pub hub: Option<String>,
@@ -60,6 +63,9 @@ pub struct ServiceDefinition {
     pub start_timeout: Option<String>,
     /// Time between SIGTERM and SIGKILL. The default is `10s`.
     pub stop_timeout: Option<String>,
+    /// Memory limit and reservation of each instance, such as `512MiB`. The default is `none`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory: Option<String>,
 }
 
 /// Request to create a service.
@@ -154,7 +160,7 @@ pub struct Service {
     pub schema: u32,
     /// Its name.
     pub name: String,
-    /// `error` if instances fail and none is ready; `warning` if some fail or are missing.
+    /// `error` if no instance is ready or starting for the first time; `warning` if some fail or are missing.
     pub health: HealthState,
     /// The configured count; -1 means every eligible node.
     pub instance_count: i32,
@@ -162,6 +168,9 @@ pub struct Service {
     pub desired: usize,
     /// How many of them are ready.
     pub ready: usize,
+    /// Nodes to which a failing instance can move.
+    #[serde(default)]
+    pub spare_nodes: usize,
     /// Labels that a node must have to be eligible.
     pub labels: BTreeMap<String, String>,
     /// The version that new instances run.
@@ -195,6 +204,11 @@ pub struct ServiceVersion {
     pub command: Vec<String>,
     /// Names of its environment variables.
     pub env: Vec<String>,
+    /// The file of each secret variable.
+    #[serde(default)]
+    pub secrets: BTreeMap<String, String>,
+    /// Memory limit and reservation of each instance, such as `512MiB`.
+    pub memory: Option<String>,
     /// The task hub of its credential.
     pub hub: String,
     /// `none`, `tcp`, `http:/PATH` or `exec:PROGRAM`.

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use engine::catalog::services::{Artifact, Definition, Probe, ServiceVersion};
 use node::HUB_DEFAULT;
+use runtime::config::{Kind, Value};
 
 use super::agent::artifact;
 use crate::admin::AdminError;
 use crate::admin::convert::{parse_span, time};
 
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+const MEMORY: Kind = Kind::Bytes { min: 1 << 20, max: 64 << 40 };
 
 /// The values of a new service. It lacks a command.
 pub(super) fn defaults() -> Definition {
@@ -24,11 +26,17 @@ pub(super) fn defaults() -> Definition {
 /// Applies the fields that `change` sets, and validates the result.
 pub fn merge(before: &Definition, change: &api::ServiceDefinition) -> Result<Definition, AdminError> {
     let (mut before, change) = (before.clone(), change.clone());
-    before.environment.retain(|name, _| !change.unset_env.contains(name));
+    before
+        .environment
+        .retain(|name, _| !change.unset_env.contains(name) && !change.secrets.contains_key(name));
+    before.secrets.retain(|name, _| !change.unset_env.contains(name) && !change.env.contains_key(name));
+    before.secrets.extend(change.secrets);
     before.environment.extend(change.env);
     let merged = Definition {
         command: change.command.unwrap_or(before.command),
         environment: before.environment,
+        secrets: before.secrets,
+        memory_bytes: change.memory.as_deref().map_or(Ok(before.memory_bytes), parse_memory)?,
         hub: change.hub.unwrap_or(before.hub),
         app: change.app.unwrap_or(before.app),
         working_dir: change.working_dir.unwrap_or(before.working_dir),
@@ -49,6 +57,14 @@ fn invalid(rule: &str) -> AdminError {
 fn millis(field: &str, text: Option<&str>, before: u64) -> Result<u64, AdminError> {
     let Some(text) = text else { return Ok(before) };
     Ok(u64::try_from(parse_span(field, text, TIMEOUT_MAX)?.as_millis()).unwrap_or(u64::MAX))
+}
+
+fn parse_memory(text: &str) -> Result<u64, AdminError> {
+    match Value::parse(MEMORY, text) {
+        Ok(Value::Bytes(bytes)) => Ok(bytes),
+        _ if matches!(text, "none" | "0") => Ok(0),
+        _ => Err(invalid(&format!("the memory limit must be a size from {MEMORY}, such as 512MiB, or none"))),
+    }
 }
 
 fn parse_probe(text: &str) -> Result<Option<Probe>, AdminError> {
@@ -82,12 +98,15 @@ fn merge_artifact(
 
 /// A version without the values that may be secret.
 pub(super) fn describe(version: &ServiceVersion) -> api::ServiceVersion {
-    let Definition { command, environment, hub, probe, artifact, .. } = &version.definition;
+    let Definition { command, environment, hub, probe, artifact, secrets, memory_bytes, .. } =
+        &version.definition;
     api::ServiceVersion {
         version: version.number,
         created_at: time(version.created.into()),
         command: command.clone(),
         env: environment.keys().cloned().collect(),
+        secrets: secrets.clone(),
+        memory: (*memory_bytes > 0).then(|| Value::Bytes(*memory_bytes).to_string()),
         hub: hub.clone(),
         probe: match probe {
             None => "none".to_owned(),

@@ -26,6 +26,16 @@ pub struct Hosting {
     pub ca: Option<PathBuf>,
     /// `hosting.replace_after`
     pub replace_after: Duration,
+    /// `hosting.memory_bytes_max`
+    pub memory_bytes_max: usize,
+    /// `hosting.secrets_dir`
+    pub secrets_dir: Option<PathBuf>,
+    /// `hosting.artifact_sources`
+    pub artifact_sources: Vec<String>,
+    /// `hosting.artifact_bytes_max`
+    pub artifact_bytes_max: usize,
+    /// `hosting.log_bytes_max`
+    pub log_bytes_max: usize,
 }
 
 impl Hosting {
@@ -38,12 +48,19 @@ impl Hosting {
             hostname: read.place("hosting.hostname"),
             ca: read.file("hosting.ca"),
             replace_after: read.time("hosting.replace_after"),
+            memory_bytes_max: read.size("hosting.memory_bytes_max"),
+            secrets_dir: read.file("hosting.secrets_dir"),
+            artifact_sources: read.texts("hosting.artifact_sources"),
+            artifact_bytes_max: read.size("hosting.artifact_bytes_max"),
+            log_bytes_max: read.size("hosting.log_bytes_max"),
         }
     }
 
     pub(super) fn check(&self, config: &Config, origin: impl Fn(&str) -> Origin) -> Option<Problem> {
         let mut listens =
             config.grpc.listen.iter().chain(&config.grpc.listen_if_free).chain(&config.http.listen);
+        let is_source =
+            |it: &String| (it == "none" || it.starts_with('/') || it.contains("://")) && !it.contains('*');
         let why = if !self.enabled {
             return None;
         } else if listens.any(|address| config.is_exposed(address)) {
@@ -53,6 +70,8 @@ impl Hosting {
              or set hosting.allow_same_user on a development machine"
         } else if !self.user.is_empty() && self.directory.is_none() {
             "hosting.user cannot read the data directory; set hosting.directory to a path outside it"
+        } else if !self.artifact_sources.iter().all(is_source) {
+            "each of hosting.artifact_sources must be an absolute path or a URL prefix without wildcards, or `none`"
         } else {
             return None;
         };
@@ -76,6 +95,7 @@ mod tests {
         let waiver = "hosting.allow_same_user = true";
         assert!(accepts(&[waiver]) && accepts(&[user, directory, tls]));
         assert!(!accepts(&[]) && !accepts(&[tls]) && !accepts(&[user, directory]) && !accepts(&[user, tls]));
+        assert!(!accepts(&[waiver, "hosting.artifact_sources = ['releases.example']"]));
         assert!(!accepts(&[waiver, "security.insecure = true", "http.listen = ['0.0.0.0:4002']"]));
     }
 }

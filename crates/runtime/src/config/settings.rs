@@ -651,6 +651,36 @@ pub const SETTINGS: &[Setting] = &[
         "How long a node may be unresponsive before its service instances start elsewhere. The catalog leader's value applies.",
     ),
     setting(
+        "hosting.memory_bytes_max",
+        Kind::Bytes { min: 0, max: 65_536 * GIB },
+        "0",
+        "Memory that services can reserve on this node with `--memory`. 0 means three quarters of the machine's memory, or of the node's cgroup v2 limit.",
+    ),
+    setting(
+        "hosting.secrets_dir",
+        Kind::Path,
+        "none",
+        "The directory of the files that `--secret` refers to. A deployer can give any of them to a service.",
+    ),
+    setting(
+        "hosting.artifact_sources",
+        Kind::Texts,
+        "",
+        "Directories and URL prefixes from which this node fetches artifacts, such as `s3://releases/shop`. They also apply to redirects. An empty list allows every source, and `none` allows no artifacts.",
+    ),
+    setting(
+        "hosting.artifact_bytes_max",
+        Kind::Bytes { min: KIB, max: 2 * GIB },
+        "256MiB",
+        "Maximum size of an artifact, which the node holds in memory until it is verified. An archive may unpack to eight times this size.",
+    ),
+    setting(
+        "hosting.log_bytes_max",
+        Kind::Bytes { min: 64 * KIB, max: 64 * GIB },
+        "16MiB",
+        "Disk space for the output of each service, in `service-logs` in the data directory. A log is rotated at half this size.",
+    ),
+    setting(
         "faults.enabled",
         Kind::Flag,
         "false",

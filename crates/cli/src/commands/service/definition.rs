@@ -8,6 +8,9 @@ pub(crate) struct DefinitionArgs {
     /// Environment variable; repeatable. Without `=VALUE`, it has its value in this shell
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     env: Vec<(String, String)>,
+    /// Environment variable that each node reads from a file in its hosting.secrets_dir; repeatable
+    #[arg(long, value_name = "NAME=FILE", value_parser = parse_pair)]
+    secret: Vec<(String, String)>,
     /// Environment variable of the previous version to remove; repeatable
     #[arg(long, value_name = "NAME")]
     unset_env: Vec<String>,
@@ -23,6 +26,9 @@ pub(crate) struct DefinitionArgs {
     /// Port that the process listens on [default: a free one, passed in OUTLAST_SERVICE_PORT]
     #[arg(long)]
     port: Option<u16>,
+    /// Memory limit of each instance, which is also reserved on its node, such as 512MiB [default: none]
+    #[arg(long, value_name = "SIZE")]
+    memory: Option<String>,
     /// Readiness and liveness check: none, tcp, http:/PATH or exec:PROGRAM [default: none]
     #[arg(long)]
     probe: Option<String>,
@@ -45,6 +51,8 @@ impl DefinitionArgs {
         api::ServiceDefinition {
             command: Some(self.command).filter(|words| !words.is_empty()),
             env: self.env.into_iter().collect(),
+            secrets: self.secret.into_iter().collect(),
+            memory: self.memory,
             unset_env: self.unset_env,
             hub: None,
             app: self.app,

@@ -20,6 +20,7 @@ pub(super) const SERVICES: &[Column<Service>] = &[
     column("HUB", |it, _| cell::plain(&it.current().map(|it| &it.hub))),
     column("COMMAND", |it, _| cell::short(&it.current().map(ServiceVersion::command_line), 80)),
     wide("LABELS", |it, _| cell::pairs(&it.labels)),
+    wide("MEMORY", |it, _| cell::plain(&it.current().map(|it| &it.memory))),
     wide("PROBE", |it, _| cell::plain(&it.current().map(|it| &it.probe))),
     wide("ARTIFACT", |it, _| cell::plain(&it.current().map(|it| &it.artifact))),
 ];

@@ -91,6 +91,10 @@ async fn poll(
         let service = client.send(api::show_service(&before.name)).await?;
         let mut watched = service.instances.clone();
         watched.retain(|it| replaced.is_none_or(|old| old.node_id == it.node_id));
+        if let Some(old) = replaced.filter(|_| watched.is_empty()) {
+            let why = format!("the instance on {} did not come back, and has left that node", old.node);
+            return Err(Failed::new(Exit::Failure, &codes::SERVICE_FAILING, why));
+        }
         let is_ready = |it: &ServiceInstance| {
             it.state == State::Ready
                 && it.version == it.desired_version
@@ -99,7 +103,12 @@ async fn poll(
         if watched.iter().all(is_ready) && (replaced.is_some() || watched.len() == service.desired) {
             return Ok(service);
         }
-        if let Some(why) = watched.iter().find_map(|it| crash_loop(before, it)) {
+        // A failing instance may yet move, and one that is being removed no longer matters.
+        let is_final = |it: &&ServiceInstance| {
+            replaced.is_some()
+                || (service.spare_nodes == 0 && it.desired_version > 0 && watched.len() <= service.desired)
+        };
+        if let Some(why) = watched.iter().filter(is_final).find_map(|it| crash_loop(before, it)) {
             return Err(Failed::new(Exit::Failure, &codes::SERVICE_FAILING, why));
         }
         let mut progress = format!("{} of {} instances are ready", service.ready, service.desired);
@@ -110,6 +119,7 @@ async fn poll(
                 .filter(|it| it.code == codes::SERVICE_SHORT.id)
                 .map(|it| format!("; {}", it.detail)),
         );
+        progress.extend(watched.iter().filter_map(|it| crash_loop(before, it)).map(|why| format!("; {why}")));
         if started.elapsed() >= timeout {
             let failed =
                 Failed::new(Exit::Failure, &codes::SERVICE_SHORT, format!("after {timeout:?}, {progress}"));

@@ -11,7 +11,7 @@ use super::audit::TEXT_BYTES_MAX;
 use super::backup::{BACKUP_SINCE, TAKEOVER_SINCE};
 use super::drills::{DRILLS_SINCE, DrillStep};
 use super::recovery::RECOVERY_SINCE;
-use super::services::SERVICES_SINCE;
+use super::services::{ChangeService, RESOURCES_SINCE, SERVICES_SINCE};
 use super::{
     Command, CreateCredential, FENCES_SINCE, FOLLOW_WORKERS_SINCE, KEEPS_SITES_SINCE, LIMITS_SINCE, Lock,
     NodeState, REQUESTS_SINCE, RecordAuditEvent, Role, UNDELETE_DRAINED_SINCE, is_node_name,
@@ -155,8 +155,11 @@ impl Command {
             Self::SetRecoveryPolicy(it) => Policy::of(it.policy.operation(), &it.hub, &it.policy.to_string()),
             Self::BeginRecovery(it) => Policy::of(Op::BeginRecovery, &it.name, &format!("plan {}", it.plan)),
             Self::UpdateRecovery(it) => Policy::job_step(it.audit_text(), it.since()),
-            Self::ChangeService(it) => it.audit_text().into(),
-            Self::BeginUpgrade(it) => it.audit_text().into(),
+            Self::ChangeService(it) => {
+                Policy::from(it.audit_text()).needs(RESOURCES_SINCE, it.uses_resources())
+            }
+            Self::BeginUpgrade(it) => Policy::from(it.audit_text())
+                .needs(RESOURCES_SINCE, it.change.as_ref().is_some_and(ChangeService::uses_resources)),
             Self::UpdateUpgrade(it) => Policy::of(Op::UpdateUpgrade, &it.id, &it.summary),
             Self::ChangeDrills(it) => {
                 Policy::job_step(it.step.as_ref().and_then(DrillStep::audit_text), DRILLS_SINCE)

@@ -110,13 +110,21 @@ impl ChangeService {
         self.action() != ServiceAction::Update || self.definition.is_some()
     }
 
+    /// Whether the command needs [`RESOURCES_SINCE`](super::RESOURCES_SINCE).
+    pub fn uses_resources(&self) -> bool {
+        self.definition.as_ref().is_some_and(|it| it.memory_bytes > 0 || !it.secrets.is_empty())
+    }
+
     /// Operation, target and detail of the audit event. They never change, and omit the environment, which may be secret.
     pub fn audit_text(&self) -> AuditText {
         let mut parts = vec![format!("instances {}", self.instances)];
         if let Some(definition) = &self.definition {
             parts.push(format!("hub {}", definition.hub));
             parts.extend(definition.artifact.iter().map(|it| format!("sha256 {}", it.sha256)));
+            parts
+                .extend((definition.memory_bytes > 0).then(|| format!("memory {}", definition.memory_bytes)));
             parts.push(format!("command {:.1000}", definition.command.join(" ")));
+            parts.extend(definition.secrets.values().map(|file| format!("secret {file}")));
         }
         parts.extend(self.labels.iter().map(|(name, value)| format!("label {name}={value}")));
         (self.action().operation(), self.name.clone(), format!("{:.2000}", parts.join(" ")))

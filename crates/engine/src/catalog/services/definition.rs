@@ -42,6 +42,12 @@ pub struct Definition {
     /// Time between SIGTERM and SIGKILL.
     #[prost(uint64, tag = "12")]
     pub stop_timeout_ms: u64,
+    /// Limit for all processes of an instance, and its reservation on the node; 0 for neither.
+    #[prost(uint64, tag = "13")]
+    pub memory_bytes: u64,
+    /// Variables that each node reads from a file, as paths within its secrets directory.
+    #[prost(btree_map = "string, string", tag = "14")]
+    pub secrets: BTreeMap<String, String>,
 }
 
 /// A readiness and liveness check.
@@ -82,6 +88,9 @@ impl Definition {
             Some(Probe::Exec(program)) => !program.is_empty() && !program.contains('\0'),
             Some(Probe::Tcp(())) | None => true,
         };
+        let is_confined = |path: &String| {
+            !path.contains(char::is_control) && path.split('/').all(|part| !matches!(part, "" | "." | ".."))
+        };
         let rules = [
             (
                 self.command.first().is_some_and(|program| !program.is_empty()),
@@ -89,8 +98,16 @@ impl Definition {
             ),
             (texts.all(|text| !text.contains('\0')), "arguments, variables and paths cannot contain NUL"),
             (
-                self.environment.keys().all(is_variable),
+                self.environment.keys().chain(self.secrets.keys()).all(is_variable),
                 "a variable name must be printable ASCII without spaces or '='",
+            ),
+            (
+                self.secrets.values().all(is_confined),
+                "a secret names a file within the nodes' hosting.secrets_dir, without a leading '/', '.' or '..'",
+            ),
+            (
+                self.secrets.keys().all(|name| !self.environment.contains_key(name)),
+                "a variable cannot have both a value and a secret file",
             ),
             (is_hub_name(&self.hub), "the task hub name is invalid"),
             (lease::is_app(&self.app), "the app name is invalid"),

@@ -20,6 +20,8 @@ use crate::time::Timestamp;
 
 /// First cluster version with hosted services, the deployer role and capacity reserves.
 pub const SERVICES_SINCE: u32 = 5;
+/// First cluster version with memory limits and secret files.
+pub const RESOURCES_SINCE: u32 = 6;
 /// Services per cluster, including deleted ones.
 pub const SERVICES_MAX: usize = 100;
 /// The instance count that means one instance on every eligible node.

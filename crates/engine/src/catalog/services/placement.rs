@@ -1,20 +1,22 @@
 //! Chooses the nodes that run a service.
 //!
 //! Instances are spread over sites, then fault domains from the outside in, then upgrade domains. A running instance
-//! moves only if its node becomes ineligible or the spread improves, never just to balance load.
+//! moves only if its node becomes ineligible, it keeps failing there or the spread improves, never to balance load.
 
 use super::Service;
 use crate::catalog::placement::Level;
 use crate::catalog::{NodeState, NodeView};
 
-/// What the catalog leader knows about a node's ability to host.
+/// What the catalog leader knows about a node's ability to host a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostState {
     /// It responds and has hosting enabled.
     Available,
     /// It keeps its instances but receives no new ones.
     Unresponsive,
-    /// Hosting is disabled, or it has been unresponsive for too long.
+    /// The service keeps failing there, so it is chosen only if there are too few other nodes.
+    Failing,
+    /// Hosting is disabled, the service does not fit, or it has been unresponsive for too long.
     Unavailable,
 }
 
@@ -44,10 +46,11 @@ pub fn exclusion(service: &Service, node: &NodeView) -> Option<&'static str> {
 /// The ids of the nodes that should run the service, in ascending order. Fewer than desired if too few are eligible.
 pub fn choose(service: &Service, hosts: &[Host<'_>]) -> Vec<u64> {
     let is_assigned = |host: &Host<'_>| service.version_on(host.node.id).is_some();
+    let is_allowed = |host: &Host<'_>| service.deleted.is_none() && exclusion(service, host.node).is_none();
     let is_eligible = |host: &Host<'_>| {
         let is_up = host.state == HostState::Available
             || (host.state == HostState::Unresponsive && is_assigned(host));
-        is_up && service.deleted.is_none() && exclusion(service, host.node).is_none()
+        is_up && is_allowed(host)
     };
     let mut chosen: Vec<Host<'_>> = hosts.iter().copied().filter(is_eligible).collect();
     if let Some(count) = usize::try_from(service.instances).ok().filter(|count| *count < chosen.len()) {
@@ -58,6 +61,11 @@ pub fn choose(service: &Service, hosts: &[Host<'_>]) -> Vec<u64> {
         let (kept, kept_overlap) = spread_over(kept, count);
         chosen = if kept.len() == count && kept_overlap <= overlap { kept } else { spread };
     }
+    let mut failing = hosts.to_vec();
+    failing.retain(|host| host.state == HostState::Failing && is_allowed(host));
+    failing.sort_by_key(|it| (!is_assigned(it), it.node.id));
+    failing.truncate(usize::try_from(service.instances).unwrap_or(usize::MAX) - chosen.len());
+    chosen.extend(failing);
     let mut nodes: Vec<u64> = chosen.iter().map(|host| host.node.id.0).collect();
     nodes.sort_unstable();
     nodes

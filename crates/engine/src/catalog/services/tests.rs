@@ -108,3 +108,26 @@ fn every_node_includes_new_nodes_but_only_eligible_ones() {
         [1, 2]
     );
 }
+
+#[test]
+fn a_node_where_the_service_fails_is_the_last_resort() {
+    let nodes = [node(1, "/a", "", ""), node(2, "/b", "", ""), node(3, "/b", "", "")];
+    assert_eq!(chosen(&service(2, &[1, 2]), &nodes, HostState::Failing), [2, 3]);
+    assert_eq!(chosen(&service(2, &[1, 2, 3]), &nodes, HostState::Failing), [2, 3]);
+    assert_eq!(chosen(&service(EVERY_NODE, &[]), &nodes, HostState::Failing), [1, 2, 3]);
+    let all_failing = nodes.each_ref().map(|node| Host { node, state: HostState::Failing, load: 0 });
+    assert_eq!(choose(&service(1, &[2]), &all_failing), [2]);
+}
+
+#[test]
+fn secrets_are_confined_and_need_the_cluster_version_like_memory() {
+    let secret = |file: &str| Definition { secrets: [("KEY".into(), file.into())].into(), ..definition() };
+    assert_eq!(secret("shop/key").validate(), Ok(()));
+    for file in ["", "/key", "../key", "shop/../../key"] {
+        assert!(secret(file).validate().is_err(), "{file}");
+    }
+    for definition in [secret("key"), Definition { memory_bytes: 1 << 20, ..definition() }] {
+        let change = ChangeService { definition: Some(Box::new(definition)), ..ChangeService::default() };
+        assert_eq!(Command::ChangeService(change).policy().since, RESOURCES_SINCE);
+    }
+}

@@ -17,14 +17,14 @@ super::codes! { HOSTING_CODES
         "Set `hosting.enabled` and `hosting.user`, and restart the nodes. On a development machine, set OUTLAST_HOSTING__ENABLED=true and OUTLAST_HOSTING__ALLOW_SAME_USER=true."
     }
     Warning SERVICE_FAILING "OL-8004" "a service instance is failing" {
-        "Its artifact could not be installed, or its process could not start, exited or failed its probe."
-        "The node keeps restarting it, with a backoff of up to 30 seconds."
+        "Its artifact could not be installed, or its process could not start, exited, exceeded its memory limit or failed its probe."
+        "The node restarts it with a backoff of up to 30 seconds. If it keeps failing and another node is eligible, it moves there."
         "Read `outlast service logs NAME`. Fix the node, or deploy a correction with `outlast service upgrade`."
     }
     Warning SERVICE_SHORT "OL-8005" "a service has too few instances" {
         "A node runs at most one instance of a service, and too few nodes are eligible or reachable."
         "The other instances keep running. The missing ones start as soon as nodes are available."
-        "Add or restart nodes with `hosting.enabled` and the required labels, or use `outlast service scale`."
+        "Add or restart nodes with `hosting.enabled` and the required labels, port and memory, or use `outlast service scale`."
     }
     Warning SERVICE_SINGLE_INSTANCE "OL-8006" "a service has a single instance" {
         "Its instance count is 1."
@@ -35,5 +35,10 @@ super::codes! { HOSTING_CODES
         "`hosting.allow_same_user` is set."
         "A service may be able to read the node's data and keys, and any local user to run programs as the node's user."
         "In production, set `hosting.user` and turn `security.trust_loopback` off instead."
+    }
+    Warning SERVICE_DOWN "OL-8008" "a service runs nowhere" {
+        "No node is eligible, or all instances are failing or on unreachable nodes."
+        "The service does no work, and the cluster's health is `error`."
+        "`outlast service show NAME` gives the cause for each node. To stop a service on purpose, scale it to 0."
     }
 }

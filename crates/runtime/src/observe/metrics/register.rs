@@ -396,6 +396,25 @@ impl Register {
             "Standard output and standard error of an instance",
             hosting.output.clone(),
         );
+        self.bytes("service_memory", "service", "Memory that an instance uses", hosting.memory.clone());
+        self.add(
+            "service_oom_kills",
+            "service",
+            "Times that an instance was killed for exceeding its memory limit",
+            hosting.oom_kills.clone(),
+        );
+        self.add(
+            "service_instances_desired",
+            "service",
+            "Instances that should run in the cluster. Only the catalog leader reports it",
+            hosting.instances_desired.clone(),
+        );
+        self.add(
+            "service_instances_ready",
+            "service",
+            "Instances that are ready in the cluster. Only the catalog leader reports it",
+            hosting.instances_ready.clone(),
+        );
     }
 
     pub(super) fn backups(&mut self, backups: &super::BackupMetrics) {
