@@ -14,7 +14,7 @@ static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|first| first == shim::ARGUMENT) {
-        return shim::main(&std::env::args_os().skip(2).collect::<Vec<_>>());
+        return shim::main();
     }
     cli::main(process::run)
 }

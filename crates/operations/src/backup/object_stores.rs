@@ -66,6 +66,15 @@ impl ObjectStores {
         Bucket { store, cluster_version: self.node.gateway().agreed().cluster_version().max(BACKUP_SINCE) }
     }
 
+    /// Reads one object without decrypting it. A result longer than `bytes_max` is incomplete.
+    pub(crate) async fn download(
+        &self,
+        url: &str,
+        bytes_max: usize,
+    ) -> Result<Option<Bytes>, OperationError> {
+        Ok(self.client(url)?.download(bytes_max).await?)
+    }
+
     /// Deletes every object at a drill's scratch location.
     pub(crate) async fn empty_location(&self, url: &str) -> Result<(), OperationError> {
         Ok(self.client(url)?.delete_all().await?)

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::agent::output::Page;
-use super::{Agent, find_host};
+use super::{Agent, find_host, resources};
 
 /// Each variant of [`Call`] has its own response type.
 const CALL: NodeCall<Call, serde_json::Value> = NodeCall::json(node_calls::Service::Hosting);
@@ -48,12 +48,44 @@ pub(super) struct HostReport {
     pub(super) enabled: bool,
     /// By service name.
     pub(super) instances: BTreeMap<String, ServiceInstance>,
+    /// By service name, also after the instance has left.
+    #[serde(default)]
+    pub(super) failing: BTreeMap<String, Failing>,
+    /// What services can reserve in total.
+    pub(super) memory_bytes: Option<u64>,
+}
+
+/// A version that keeps failing on a node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Failing {
+    pub(super) version: u32,
+    /// Without the process's output.
+    pub(super) cause: String,
 }
 
 /// A node and its report, unless it did not respond.
 pub(super) struct SurveyedHost {
     pub(super) view: NodeView,
     pub(super) report: Option<HostReport>,
+}
+
+impl SurveyedHost {
+    /// An upgrade must see its failures and roll back, so they move no instance.
+    fn is_upgrading(&self, service: &Service) -> bool {
+        service.upgrading && service.version_on(self.view.id).is_some()
+    }
+
+    /// Why the service keeps failing on this node, if that is a reason to avoid it.
+    pub(super) fn failure(&self, service: &Service) -> Option<&str> {
+        let failing = self.report.as_ref()?.failing.get(&service.name)?;
+        (failing.version == service.current && !self.is_upgrading(service)).then_some(failing.cause.as_str())
+    }
+
+    /// Why the service does not fit on this node, if that is a reason to avoid it.
+    pub(super) fn shortage(&self, service: &Service, all: &[Service]) -> Option<String> {
+        let capacity = self.report.as_ref().and_then(|it| it.memory_bytes);
+        resources::shortage(service, all, self.view.id, capacity).filter(|_| !self.is_upgrading(service))
+    }
 }
 
 pub(super) async fn serve(agent: &Agent) {

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use node::cluster::OnDisk;
 use node::jobs::{Job, JobError, Next};
 
-use super::Agent;
+use super::agent::{Agent, log_file};
 
 pub(super) struct Follower {
     agent: Arc<Agent>,
@@ -28,12 +28,13 @@ impl Job for Follower {
         Box::pin(async {
             let (node, catalog) = (&self.agent.node, self.agent.node.catalog());
             if !self.has_read && catalog.cached().is_kept {
-                self.agent.reconcile(node.cached_services());
+                self.agent.reconcile(&node.cached_services());
             }
             let services = catalog.unless_older(catalog.services()).await?;
             self.has_read = true;
             node.cache_services(&mut self.cache, &services);
-            self.agent.reconcile(services);
+            self.agent.reconcile(&services);
+            log_file::prune(node.config(), &services);
             Ok(Next::Idle)
         })
     }

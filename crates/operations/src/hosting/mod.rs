@@ -10,6 +10,7 @@ mod changes;
 pub mod definition;
 mod error;
 mod follower;
+mod resources;
 mod scheduler;
 mod status;
 
@@ -26,6 +27,11 @@ pub use self::status::{describe, find, find_host, health, instances, isolation_n
 
 /// Separates the cause of a failure from the process's output, which may contain secrets or payloads.
 pub const LAST_OUTPUT: &str = "; last output: ";
+
+/// A failure without the process's output. Only this may reach the catalog, the audit log or the node's log.
+pub fn without_output(failure: &str) -> &str {
+    failure.split(LAST_OUTPUT).next().unwrap_or_default()
+}
 
 /// Starts this node's hosting tasks.
 pub fn spawn(agent: &Arc<Agent>, tasks: &Supervisor) {

@@ -9,37 +9,62 @@ use std::time::Duration;
 
 use engine::catalog::Command;
 use engine::catalog::services::placement::{Host, HostState, choose};
-use engine::catalog::services::{AssignService, Service};
+use engine::catalog::services::{AssignService, Assignment, Service};
 use engine::id::NodeId;
 use futures_util::future::BoxFuture;
 use node::Node;
 use node::jobs::{Job, JobError, Next};
 
 use super::calls::{SurveyedHost, survey};
+use super::status::summarize;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Scheduling {
     node: Arc<Node>,
     scheduler: Scheduler,
+    /// The services that have metrics.
+    exported: Vec<String>,
 }
 
 impl Scheduling {
     pub(super) fn new(node: Arc<Node>) -> Self {
-        Self { node, scheduler: Scheduler::default() }
+        Self { node, scheduler: Scheduler::default(), exported: Vec::new() }
+    }
+
+    fn export_counts(&mut self, services: &[Service], hosts: &[SurveyedHost]) {
+        let (metrics, before) = (&self.node.metrics().hosting, std::mem::take(&mut self.exported));
+        for service in services.iter().filter(|it| it.deleted.is_none()) {
+            let summary = summarize(service, services, hosts);
+            metrics.set_instances(&service.name, Some((summary.desired, summary.ready)));
+            self.exported.push(summary.name);
+        }
+        for gone in before.iter().filter(|name| !self.exported.contains(name)) {
+            metrics.set_instances(gone, None);
+        }
+    }
+}
+
+impl Drop for Scheduling {
+    /// A former leader's counts would hide an outage.
+    fn drop(&mut self) {
+        self.export_counts(&[], &[]);
     }
 }
 
 impl Job for Scheduling {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async {
-            let (node, catalog) = (&self.node, self.node.catalog());
+            let node = &Arc::clone(&self.node);
+            let catalog = node.catalog();
             let services = catalog.unless_older(catalog.services()).await?;
             if services.iter().all(|it| it.deleted.is_some()) {
                 self.scheduler = Scheduler::default();
+                self.export_counts(&[], &[]);
                 return Ok(Next::Idle);
             }
             let hosts = survey(node).await;
+            self.export_counts(&services, &hosts);
             self.scheduler.observe(&hosts, node.platform().clock.monotonic());
             for command in self.scheduler.plan(&services, &hosts, node.config().hosting.replace_after) {
                 // A refusal means that the service has changed, which starts another round.
@@ -79,19 +104,27 @@ impl Scheduler {
         surveyed: &[SurveyedHost],
         replace_after: Duration,
     ) -> Vec<AssignService> {
-        let (mut hosts, mut commands) = (Vec::new(), Vec::new());
-        for host in surveyed {
-            let load = services.iter().filter(|it| it.version_on(host.view.id).is_some()).count();
-            hosts.push(Host { node: &host.view, state: self.state(host, replace_after), load });
-        }
-        for service in services {
+        // Each service sees the ports and memory that earlier ones took in this round.
+        let (mut planned, mut commands) = (services.to_vec(), Vec::new());
+        for (index, service) in services.iter().enumerate() {
+            let mut hosts = Vec::new();
+            for host in surveyed {
+                let state = match self.state(host, replace_after) {
+                    _ if host.shortage(service, &planned).is_some() => HostState::Unavailable,
+                    HostState::Available if host.failure(service).is_some() => HostState::Failing,
+                    state => state,
+                };
+                let load = planned.iter().filter(|it| it.version_on(host.view.id).is_some()).count();
+                hosts.push(Host { node: &host.view, state, load });
+            }
             let nodes = choose(service, &hosts);
             if nodes.iter().eq(service.assignments.iter().map(|it| &it.node)) {
                 continue;
             }
-            for host in hosts.iter_mut().filter(|host| nodes.contains(&host.node.id.0)) {
-                host.load += usize::from(service.version_on(host.node.id).is_none());
-            }
+            let added = nodes.iter().filter(|node| service.version_on(NodeId(**node)).is_none());
+            planned[index]
+                .assignments
+                .extend(added.map(|node| Assignment { node: *node, version: service.current }));
             commands.push(AssignService { name: service.name.clone(), revision: service.revision, nodes });
         }
         commands

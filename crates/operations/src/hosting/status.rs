@@ -15,7 +15,7 @@ use runtime::config::Config;
 use runtime::observe::codes;
 
 use super::calls::{SurveyedHost, survey};
-use super::{definition, error};
+use super::{definition, error, without_output};
 use crate::admin::AdminError;
 use crate::admin::convert::time;
 use crate::admin::lookup::find_node;
@@ -50,14 +50,22 @@ pub fn find_host(node: &Node, name: &str) -> Result<NodeView, AdminError> {
     find_node(&Layout { nodes: node.service_hosts(), ..Layout::default() }, name).cloned()
 }
 
-/// The state of each of a service's assignments.
+/// The state of each of a service's assignments. Failures omit the process's output, so they can be stored.
 pub async fn instances(node: &Node, service: &Service) -> Vec<ServiceInstance> {
-    survey(node).await.iter().filter_map(|host| assigned_instance(service, host)).collect()
+    let mut instances: Vec<_> =
+        survey(node).await.iter().filter_map(|host| assigned_instance(service, host)).collect();
+    for failure in instances.iter_mut().filter_map(|it| it.last_failure.as_mut()) {
+        if without_output(failure) != failure.as_str() {
+            *failure = format!("{}; see `outlast service logs {}`", without_output(failure), service.name);
+        }
+    }
+    instances
 }
 
 /// A service with its instances and warnings.
 pub async fn describe(node: &Node, service: &Service) -> api::Service {
-    let mut described = summarize(service, &survey(node).await);
+    let hosts = survey(node).await;
+    let mut described = summarize(service, &node.known_services.borrow(), &hosts);
     // Advice about the configuration, which does not affect health.
     if service.instances == 1 && service.deleted.is_none() {
         let detail = format!(
@@ -71,7 +79,7 @@ pub async fn describe(node: &Node, service: &Service) -> api::Service {
 
 async fn describe_all(node: &Node, services: &[Service]) -> Vec<api::Service> {
     let hosts = if services.is_empty() { Vec::new() } else { survey(node).await };
-    services.iter().map(|service| summarize(service, &hosts)).collect()
+    services.iter().map(|service| summarize(service, services, &hosts)).collect()
 }
 
 async fn describe_active(node: &Node) -> Vec<api::Service> {
@@ -85,12 +93,17 @@ pub async fn warnings(node: &Node) -> Vec<Warning> {
     describe_active(node).await.into_iter().flat_map(|service| service.warnings).collect()
 }
 
-/// Findings about the cluster, with the property `service/NAME`.
+/// Findings about the cluster, with the property `service/NAME`. Drill reports store them, so they omit output.
 pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
     let mut findings = Vec::new();
     for service in describe_active(node).await {
         let health = if service.health == HealthState::Error { Health::Error } else { Health::Warning };
-        for Warning { detail, .. } in service.warnings {
+        let mut details: Vec<_> =
+            service.warnings.iter().map(|it| without_output(&it.detail).to_owned()).collect();
+        if details.is_empty() && service.health != HealthState::Ok {
+            details.push(format!("service {}: no instance is ready yet", service.name));
+        }
+        for detail in details {
             findings.push((
                 Kind::Cluster.into(),
                 Finding::own(&format!("service/{}", service.name), health, detail),
@@ -124,11 +137,12 @@ fn assigned_instance(service: &Service, host: &SurveyedHost) -> Option<ServiceIn
 }
 
 /// Why a node cannot have an instance, if it cannot.
-fn obstacle(service: &Service, host: &SurveyedHost) -> Option<String> {
+fn obstacle(service: &Service, all: &[Service], host: &SurveyedHost) -> Option<String> {
     let why = exclusion(service, &host.view).or(match &host.report {
         Some(report) => (!report.enabled).then_some("has hosting disabled"),
         None => service.version_on(host.view.id).is_none().then_some("is unreachable"),
-    })?;
+    });
+    let why = why.map(str::to_owned).or_else(|| host.shortage(service, all))?;
     Some(format!("; {} {why}", host.view.name))
 }
 
@@ -147,11 +161,18 @@ fn instance_warning(service: &str, instance: &ServiceInstance) -> Option<Warning
     ))
 }
 
-fn summarize(service: &Service, hosts: &[SurveyedHost]) -> api::Service {
+/// The node that an instance has left, because it kept failing there.
+fn departure_warning(service: &Service, host: &SurveyedHost) -> Option<Warning> {
+    let cause = host.failure(service).filter(|_| service.version_on(host.view.id).is_none())?;
+    let detail = format!("service {} left {}, where it kept failing: {cause}", service.name, host.view.name);
+    Some(warning(&codes::SERVICE_FAILING, detail))
+}
+
+pub(super) fn summarize(service: &Service, all: &[Service], hosts: &[SurveyedHost]) -> api::Service {
     let name = &service.name;
     let mut instances: Vec<_> = hosts.iter().filter_map(|host| assigned_instance(service, host)).collect();
     let mut warnings: Vec<_> = instances.iter().filter_map(|it| instance_warning(name, it)).collect();
-    let obstacles: Vec<_> = hosts.iter().filter_map(|host| obstacle(service, host)).collect();
+    let obstacles: Vec<_> = hosts.iter().filter_map(|host| obstacle(service, all, host)).collect();
     let eligible = hosts.len() - obstacles.len();
     let desired = if service.deleted.is_some() {
         0
@@ -164,14 +185,23 @@ fn summarize(service: &Service, hosts: &[SurveyedHost]) -> api::Service {
         warnings.push(warning(&codes::SERVICE_SHORT, detail));
     }
     let ready = instances.iter().filter(|it| it.state == State::Ready).count();
-    let health = if warnings.is_empty() {
-        HealthState::Ok
-    } else if ready == 0 && instances.iter().any(|it| it.failing) {
+    warnings.extend(hosts.iter().filter_map(|host| departure_warning(service, host)).filter(|_| desired > 0));
+    let is_absent = ready == 0 && desired > 0;
+    let is_starting = eligible > 0
+        && (instances.is_empty() || instances.iter().any(|it| it.state != State::Unknown))
+        && warnings.iter().all(|it| it.code != codes::SERVICE_FAILING.id);
+    let health = if is_absent && !is_starting {
+        warnings.push(warning(&codes::SERVICE_DOWN, format!("service {name} has no ready instance")));
         HealthState::Error
-    } else {
+    } else if is_absent || !warnings.is_empty() {
         HealthState::Warning
+    } else {
+        HealthState::Ok
     };
     let unassigned = hosts.iter().filter(|host| service.version_on(host.view.id).is_none());
+    let is_spare =
+        |host: &&SurveyedHost| host.failure(service).is_none() && obstacle(service, all, host).is_none();
+    let spare_nodes = unassigned.clone().filter(is_spare).count();
     let leaving = unassigned.filter_map(|host| reported_instance(service, host));
     instances.extend(leaving.map(|it| ServiceInstance { state: State::Stopping, ..it }));
     api::Service {
@@ -181,6 +211,7 @@ fn summarize(service: &Service, hosts: &[SurveyedHost]) -> api::Service {
         instance_count: service.instances,
         desired,
         ready,
+        spare_nodes,
         labels: service.labels.clone(),
         version: service.current,
         versions: service.versions.iter().map(definition::describe).collect(),

@@ -2,6 +2,7 @@
 
 mod alarm;
 mod allocator;
+mod child;
 mod clock;
 mod descriptors;
 mod disk;
@@ -12,6 +13,7 @@ mod usage;
 
 pub use alarm::{Alarm, alarm};
 pub use allocator::Allocator;
+pub use child::confine_child;
 pub use clock::RealClock;
 pub use descriptors::{descriptors_max, raise_descriptors_max};
 pub use disk::RealDisk;

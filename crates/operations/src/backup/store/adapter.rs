@@ -81,6 +81,22 @@ impl Client for Adapter {
         Ok(())
     }
 
+    async fn download(&self, bytes_max: usize) -> Result<Option<Bytes>, Error> {
+        let open = async {
+            match self.store.get(&self.prefix).await {
+                Err(error) if is_absent(&error) => Ok(None),
+                found => found.map(|it| Some(it.into_stream())),
+            }
+        };
+        let Some(mut chunks) = self.request(open).await? else { return Ok(None) };
+        let mut bytes = Vec::new();
+        while bytes.len() <= bytes_max {
+            let Some(chunk) = self.request(chunks.try_next()).await? else { break };
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(Some(bytes.into()))
+    }
+
     async fn delete_all(&self) -> Result<(), Error> {
         let mut objects = self.store.list(Some(&self.prefix));
         while let Some(object) = self.request(objects.try_next()).await? {

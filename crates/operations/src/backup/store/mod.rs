@@ -47,6 +47,10 @@ trait Client: Store {
     async fn initialize(&self) -> Result<(), Error>;
     /// Deletes every object.
     async fn delete_all(&self) -> Result<(), Error>;
+    /// The object at the location itself, as stored. Reading may stop once it is longer than the limit.
+    async fn download(&self, _bytes_max: usize) -> Result<Option<bytes::Bytes>, Error> {
+        self.get("").await
+    }
 }
 
 /// The client of one location, and the settings from which it was built. It keeps its sockets and access tokens.
@@ -76,6 +80,10 @@ impl Connection {
 
     pub(super) async fn initialize(&self) -> Result<(), Error> {
         self.client.initialize().await
+    }
+
+    pub(super) async fn download(&self, bytes_max: usize) -> Result<Option<bytes::Bytes>, Error> {
+        self.client.download(bytes_max).await
     }
 
     pub(super) async fn delete_all(&self) -> Result<(), Error> {

@@ -1,11 +1,13 @@
 //! Fetches an artifact and checks its hash. Nothing reaches the disk before the hash matches.
 
+use std::io::{self, Read as _};
 use std::time::Duration;
 
 use bytes::Bytes;
 use engine::catalog::services::Artifact;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use runtime::auth::PROBE_HEADER;
+use runtime::config::{Hosting, Value};
 use runtime::observe::log::with_causes;
 use runtime::retry::Throttle;
 use runtime::webhook::post;
@@ -14,8 +16,6 @@ use url::Url;
 
 use crate::backup::ObjectStores;
 
-/// An artifact is held in memory until it is installed.
-const BYTES_MAX: usize = 256 << 20;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
 const REDIRECTS_MAX: usize = 5;
 
@@ -24,6 +24,7 @@ pub(super) struct Download {
     /// The last segment of its URL.
     pub(super) name: String,
     pub(super) bytes: Bytes,
+    pub(super) unpacked_bytes_max: u64,
 }
 
 pub(in crate::hosting) fn parse_url(text: &str) -> Result<Url, &'static str> {
@@ -55,7 +56,8 @@ pub(super) async fn fetch(stores: &ObjectStores, artifact: &Artifact) -> Result<
     let is_isolated = !stores.node().config().hosting.user.is_empty();
     tokio::task::block_in_place(|| check_hash(&bytes, &artifact.sha256, is_isolated))
         .map_err(|why| format!("artifact {shown:?} {why}; it was not installed"))?;
-    Ok(Download { name: file_name(&url).to_owned(), bytes })
+    let unpacked_bytes_max = stores.node().config().hosting.artifact_bytes_max as u64 * 8;
+    Ok(Download { name: file_name(&url).to_owned(), bytes, unpacked_bytes_max })
 }
 
 /// The node can read keys and backups that an isolated service must not. Their hash is all that a deployer needs to
@@ -71,34 +73,67 @@ fn check_hash(bytes: &[u8], expected: &str, is_isolated: bool) -> Result<(), Str
     }
 }
 
+/// Whether `hosting.artifact_sources` allows a URL. A prefix ends at a path segment.
+fn is_allowed(sources: &[String], url: &Url) -> bool {
+    // A server may resolve these to a path outside the prefix.
+    let decoded = url.path().to_ascii_lowercase().replace("%25", "%").replace("%2e", ".");
+    let may_escape = ["..%", "..;", "../", "..\\"].iter().any(|it| decoded.contains(it));
+    let covers = |source: Url| {
+        let rest = url.path().strip_prefix(source.path().trim_end_matches('/'));
+        (source.scheme(), source.host_str(), source.port()) == (url.scheme(), url.host_str(), url.port())
+            && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    let parsed = sources.iter().filter_map(|it| Url::from_file_path(it).or_else(|()| Url::parse(it)).ok());
+    sources.is_empty() || (!may_escape && parsed.map(resolve_links).any(covers))
+}
+
+/// Replaces the URL of an existing file by that of its real path.
+fn resolve_links(url: Url) -> Url {
+    let path = url.to_file_path().ok().filter(|_| url.scheme() == "file");
+    path.and_then(|it| Url::from_file_path(it.canonicalize().ok()?).ok()).unwrap_or(url)
+}
+
+fn too_large(bytes_max: usize) -> String {
+    format!("it is larger than hosting.artifact_bytes_max ({})", Value::Bytes(bytes_max as u64))
+}
+
 async fn read(stores: &ObjectStores, url: Url) -> Result<Bytes, String> {
-    match url.scheme() {
-        "file" => tokio::task::spawn_blocking(move || read_file(&url)).await.map_err(|it| it.to_string())?,
-        "http" | "https" => download(url).await,
-        _ => {
-            // The whole path is the store's prefix.
-            let bucket = stores.bucket(url.as_str()).map_err(|it| it.to_string())?;
-            bucket
-                .store
-                .get("")
-                .await
-                .map_err(|it| it.to_string())?
-                .ok_or_else(|| "no such object".to_owned())
-        }
+    let settings = &stores.node().config().hosting;
+    let (url, bytes_max) = (resolve_links(url), settings.artifact_bytes_max);
+    if !is_allowed(&settings.artifact_sources, &url) {
+        return Err("it is outside this node's hosting.artifact_sources".to_owned());
     }
+    let bytes = match url.scheme() {
+        "file" => {
+            let read = tokio::task::spawn_blocking(move || read_file(&url, bytes_max)).await;
+            read.unwrap_or_else(|error| Err(error.into())).map_err(|it| it.to_string())?
+        }
+        "http" | "https" => download(url, settings).await?,
+        _ => stores
+            .download(url.as_str(), bytes_max)
+            .await
+            .map_err(|it| it.to_string())?
+            .ok_or("no such object")?,
+    };
+    if bytes.len() > bytes_max { Err(too_large(bytes_max)) } else { Ok(bytes) }
 }
 
 #[expect(clippy::disallowed_methods, reason = "hosted processes use the real file system")]
-fn read_file(url: &Url) -> Result<Bytes, String> {
-    let path = url.to_file_path().map_err(|()| "the path is not absolute")?;
-    let metadata = path.metadata().map_err(|it| it.to_string())?;
-    if !metadata.is_file() || metadata.len() > BYTES_MAX as u64 {
-        return Err("it is not a regular file of at most 256 MiB".to_owned());
+fn read_file(url: &Url, bytes_max: usize) -> io::Result<Bytes> {
+    let path = url.to_file_path().map_err(|()| io::Error::other("the path is not absolute"))?;
+    let (metadata, mut bytes) = (path.metadata()?, Vec::new());
+    if !metadata.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
     }
-    std::fs::read(path).map(Bytes::from).map_err(|it| it.to_string())
+    if metadata.len() > bytes_max as u64 {
+        return Err(io::Error::other(too_large(bytes_max)));
+    }
+    std::fs::File::open(path)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes.into())
 }
 
-async fn download(mut url: Url) -> Result<Bytes, String> {
+async fn download(mut url: Url, settings: &Hosting) -> Result<Bytes, String> {
+    let bytes_max = settings.artifact_bytes_max;
     for _ in 0..=REDIRECTS_MAX {
         let request =
             http::Request::get(url.as_str()).header(PROBE_HEADER, "1").header("user-agent", "outlast");
@@ -106,8 +141,10 @@ async fn download(mut url: Url) -> Result<Bytes, String> {
         let client = post::connect(url.scheme() == "https", 0);
         let (head, body) = client.request(request).await.map_err(|it| with_causes(&it))?.into_parts();
         if head.status.is_success() {
-            let body = Limited::new(body, BYTES_MAX).collect().await;
-            return body.map(|it| it.to_bytes()).map_err(|it| it.to_string());
+            let body = Limited::new(body, bytes_max).collect().await;
+            return body.map(|it| it.to_bytes()).map_err(|it| {
+                if it.is::<LengthLimitError>() { too_large(bytes_max) } else { it.to_string() }
+            });
         }
         // The supervisor retries a failed download, so the pause that the server asks for passes here.
         let throttle = Throttle::default();
@@ -117,6 +154,12 @@ async fn download(mut url: Url) -> Result<Bytes, String> {
         url = location
             .and_then(|it| url.join(it.to_str().ok()?).ok())
             .ok_or_else(|| format!("status {}", head.status))?;
+        if !is_allowed(&settings.artifact_sources, &url) {
+            let host = url.host_str().unwrap_or_default();
+            return Err(format!(
+                "it redirects to a URL on {host} outside this node's hosting.artifact_sources"
+            ));
+        }
     }
     Err("too many redirects".to_owned())
 }
@@ -124,6 +167,19 @@ async fn download(mut url: Url) -> Result<Bytes, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_source_covers_whole_segments_of_one_origin() {
+        let sources = ["https://files.example/shop/", "s3://releases", "none"].map(str::to_owned);
+        let allows = |url: &str| is_allowed(&sources, &parse_url(url).unwrap());
+        assert!(allows("https://FILES.example:443/shop/a%2Fb.tgz?sig=1") && allows("s3://releases/a"));
+        for path in ["shopping/a", "shop/../a", "shop/%2e%2e/a", "shop/..%2Fa", "shop/a%2f%2E./b"] {
+            assert!(!allows(&format!("https://files.example/{path}")), "{path}");
+        }
+        for origin in ["http://files.example", "https://files.example:8443", "s3://releases-old", ""] {
+            assert!(!allows(&format!("{origin}/shop/a")), "{origin}");
+        }
+    }
 
     #[test]
     fn a_mismatch_does_not_reveal_the_hash_if_services_are_isolated() {

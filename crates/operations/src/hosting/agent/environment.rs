@@ -5,14 +5,15 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
-use engine::catalog::services::{Definition, ServiceVersion};
+use engine::catalog::services::{Definition, Probe, ServiceVersion};
 use engine::catalog::{CredentialView, Role};
 use node::catalog::credentials::{LocalCredential, TOKEN_PREFIX, token_hash};
 use partition::clock::timestamp;
 
 use super::shim::Launch;
 use super::workspace::{Workspace, service_user};
-use super::{Agent, artifact};
+use super::{Agent, artifact, secrets};
+use crate::hosting::resources;
 
 /// The node's other variables may hold its secrets.
 const INHERITED: [&str; 6] = ["PATH", "HOME", "LANG", "LC_ALL", "TZ", "TMPDIR"];
@@ -69,6 +70,7 @@ pub(super) async fn prepare(
     if let Some(user) = user {
         workspace.check_protected_from(user)?;
     }
+    check_fits(agent, service, definition).await?;
     let home = workspace.directory(version);
     if !home.is_dir() {
         let download = match &definition.artifact {
@@ -101,6 +103,13 @@ pub(super) async fn prepare(
     let mut environment: BTreeMap<_, _> =
         all.filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
     environment.extend(definition.environment.clone());
+    for (name, file) in &definition.secrets {
+        let value =
+            tokio::task::block_in_place(|| secrets::read(config.hosting.secrets_dir.as_deref(), file));
+        let value =
+            value.map_err(|why| format!("cannot read {name} from {file:?} in hosting.secrets_dir: {why}"))?;
+        environment.insert(name.clone(), value);
+    }
     let base = if user.is_some() || definition.artifact.is_some() { home.as_path() } else { Path::new(".") };
     let launch = Launch {
         command: definition.command.clone(),
@@ -108,8 +117,30 @@ pub(super) async fn prepare(
         directory: base.join(&definition.working_dir),
         user,
         stop_timeout: Duration::from_millis(definition.stop_timeout_ms),
+        memory_limit: Some(definition.memory_bytes).filter(|bytes| *bytes > 0),
+        cgroup_root: agent.cgroup_root.clone(),
+        records: Some(agent.records.clone()),
     };
     Ok(Prepared { launch, port, address: format!("{host}:{port}"), _credential: credential })
+}
+
+async fn check_fits(agent: &Agent, service: &str, definition: &Definition) -> Result<(), String> {
+    let shortage = {
+        let (all, me) = (agent.node.known_services.borrow(), agent.node.gateway().me());
+        let own = all.iter().find(|it| it.name == service);
+        own.and_then(|it| resources::shortage(it, &all, me, Some(agent.memory_bytes)))
+    };
+    if let Some(shortage) = shortage {
+        return Err(format!("the node {shortage}"));
+    }
+    // The probe would take another program's answer for the service's.
+    if let (Ok(port @ 1..), Some(Probe::Tcp(()) | Probe::Http(_))) =
+        (u16::try_from(definition.port), &definition.probe)
+        && tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_ok()
+    {
+        return Err(format!("another program on the node listens on port {port}"));
+    }
+    Ok(())
 }
 
 /// Another process may take the port first. The instance then fails, and gets a new port.

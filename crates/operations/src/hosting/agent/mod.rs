@@ -1,15 +1,22 @@
 //! Runs the instances that are assigned to this node, with one `supervisor` task for each.
 
 pub(super) mod artifact;
+mod cgroup;
 mod environment;
+mod failures;
+pub(super) mod log_file;
+mod memory;
 pub(super) mod output;
 mod probe;
 mod process;
+mod secrets;
 pub mod shim;
 mod supervisor;
+mod tree;
 mod workspace;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -19,6 +26,7 @@ use node::catalog::credentials::Access;
 use runtime::tasks::DropGuard;
 
 pub use self::environment::{Endpoint, Endpoints};
+use self::log_file::LogFile;
 use self::output::Page;
 use self::supervisor::Instance;
 use super::calls::{HostReport, StopMode};
@@ -32,6 +40,11 @@ pub struct Agent {
     stores: Arc<ObjectStores>,
     access: Arc<Access>,
     endpoints: Endpoints,
+    /// What services can reserve.
+    memory_bytes: u64,
+    cgroup_root: Option<PathBuf>,
+    /// Where the shims record their processes.
+    records: PathBuf,
     /// By service name. An entry outlives its assignment, so that its output stays readable.
     slots: Mutex<BTreeMap<String, Slot>>,
     is_shutting_down: AtomicBool,
@@ -48,7 +61,29 @@ impl Agent {
     /// An agent without instances. They will reach this node at `endpoints`.
     pub fn new(stores: Arc<ObjectStores>, access: Arc<Access>, endpoints: Endpoints) -> Arc<Self> {
         let (node, is_shutting_down) = (Arc::clone(stores.node()), AtomicBool::new(false));
-        Arc::new(Self { node, stores, access, endpoints, slots: Mutex::default(), is_shutting_down })
+        let (settings, records) =
+            (&node.config().hosting, node.config().node.data_dir.join("service-processes"));
+        tree::kill_orphans(&records);
+        let (memory_bytes, mut cgroup_root) = (memory::capacity(settings), None);
+        if settings.enabled {
+            let delegated = cgroup::take_delegated();
+            match &delegated {
+                Ok(cgroup) => tracing::info!(?cgroup, "memory limits of services are enforced by cgroups"),
+                Err(why) => tracing::info!(%why, "memory limits of services are enforced by watching usage"),
+            }
+            cgroup_root = delegated.ok();
+        }
+        Arc::new(Self {
+            node,
+            stores,
+            access,
+            endpoints,
+            memory_bytes,
+            cgroup_root,
+            records,
+            slots: Mutex::default(),
+            is_shutting_down,
+        })
     }
 
     fn slots(&self) -> MutexGuard<'_, BTreeMap<String, Slot>> {
@@ -60,19 +95,23 @@ impl Agent {
     }
 
     /// Starts, replaces and stops processes to match the assignments.
-    pub(super) fn reconcile(self: &Arc<Self>, services: Vec<Service>) {
+    pub(super) fn reconcile(self: &Arc<Self>, services: &[Service]) {
+        // First, because a supervisor checks its version against the others.
+        self.node.known_services.send_replace(services.to_vec());
         let (mut slots, me) = (self.slots(), self.node.gateway().me());
         if self.node.config().hosting.enabled && !self.is_shutting_down() {
-            for service in services.iter().filter(|it| it.version_on(me).is_some()) {
+            let has_log = |it: &Service| LogFile::new(self.node.config(), &it.name).path.exists();
+            for service in services.iter().filter(|it| it.version_on(me).is_some() || has_log(it)) {
                 slots.entry(service.name.clone()).or_insert_with(|| self.open_slot(&service.name));
             }
             slots.retain(|name, slot| {
                 let service = services.iter().find(|it| it.name == *name);
+                slot.instance.log.set_purged(service.is_none());
+                slot.instance.failures().retain(service);
                 slot.instance.assign(service.and_then(|it| it.version_on(me)));
                 service.is_some() || slot.instance.status().is_some()
             });
         }
-        self.node.known_services.send_replace(services);
     }
 
     fn open_slot(self: &Arc<Self>, service: &str) -> Slot {
@@ -87,7 +126,16 @@ impl Agent {
     pub(super) fn report(&self) -> HostReport {
         let slots = self.slots();
         let instances = slots.iter().filter_map(|(name, slot)| Some((name.clone(), slot.instance.status()?)));
-        HostReport { enabled: self.node.config().hosting.enabled, instances: instances.collect() }
+        let now = self.node.platform().clock.monotonic();
+        let failing = slots
+            .iter()
+            .filter_map(|(name, slot)| Some((name.clone(), slot.instance.failures().verdict(now)?)));
+        HostReport {
+            enabled: self.node.config().hosting.enabled,
+            instances: instances.collect(),
+            failing: failing.collect(),
+            memory_bytes: Some(self.memory_bytes),
+        }
     }
 
     pub(super) fn restart(&self, service: &str, mode: StopMode) -> bool {
@@ -106,6 +154,8 @@ impl Agent {
         let stopped = async {
             for instance in &instances {
                 instance.until_stopped().await;
+                let log = Arc::clone(&instance.log);
+                drop(tokio::task::spawn_blocking(move || log.flush()).await);
             }
         };
         if tokio::time::timeout(self.node.config().node.drain_timeout, stopped).await.is_err() {

@@ -1,4 +1,4 @@
-//! The recent output of an instance, in a fixed amount of memory. A flood can fill neither the disk nor a core.
+//! The recent output of an instance, in a fixed amount of memory, which also feeds its [`LogFile`].
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,6 +8,8 @@ use runtime::observe::metrics::Metrics;
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::ChildStderr;
+
+use super::log_file::LogFile;
 
 const BYTES_KEPT: usize = 256 << 10;
 /// One read of this size per pause limits a process to about 3 MB/s. Beyond that its writes block.
@@ -29,6 +31,9 @@ pub(super) struct Output {
     /// The first offset. It is derived from the time, so that offsets keep rising when the node restarts.
     origin: u64,
     ring: Mutex<Ring>,
+    /// Bytes at the origin that were read back from the file.
+    restored: u64,
+    file: Option<Arc<LogFile>>,
 }
 
 #[derive(Debug, Default)]
@@ -38,9 +43,16 @@ struct Ring {
 }
 
 impl Output {
-    pub(super) fn new(service: &str, metrics: Arc<Metrics>, now: Duration) -> Self {
+    pub(super) fn new(
+        service: &str,
+        metrics: Arc<Metrics>,
+        now: Duration,
+        file: Option<Arc<LogFile>>,
+    ) -> Self {
+        let bytes = VecDeque::from(file.as_ref().map(|it| it.tail(BYTES_KEPT)).unwrap_or_default());
+        let (restored, ring) = (bytes.len() as u64, Mutex::new(Ring { bytes, dropped: 0 }));
         let origin = u64::try_from(now.as_nanos() / 10).unwrap_or(0);
-        Self { service: service.to_owned(), metrics, origin, ring: Mutex::default() }
+        Self { service: service.to_owned(), metrics, origin, ring, restored, file }
     }
 
     fn ring(&self) -> MutexGuard<'_, Ring> {
@@ -49,6 +61,7 @@ impl Output {
 
     fn append(&self, bytes: &[u8]) {
         let mut ring = self.ring();
+        self.file.iter().for_each(|file| file.append(bytes));
         ring.bytes.extend(bytes);
         let excess = ring.bytes.len().saturating_sub(BYTES_KEPT);
         ring.bytes.drain(..excess);
@@ -74,13 +87,17 @@ impl Output {
     /// The last `tail` lines after an offset, preceded by a note if output was dropped.
     pub(super) fn read(&self, after: Option<u64>, tail: usize) -> Page {
         let mut ring = self.ring();
-        let (from, dropped) = (after.unwrap_or(0).saturating_sub(self.origin), ring.dropped);
+        // A reader from before the node's restart has seen what was restored.
+        let from = after.map_or(0, |after| after.checked_sub(self.origin).unwrap_or(self.restored));
+        let dropped = ring.dropped;
         let bytes: &[u8] = ring.bytes.make_contiguous();
         let skipped = usize::try_from(from.saturating_sub(dropped)).unwrap_or(usize::MAX);
         let text = String::from_utf8_lossy(bytes.get(skipped..).unwrap_or_default());
         let mut lines: Vec<String> = text.lines().rev().take(tail).map(str::to_owned).collect();
         if from < dropped {
-            lines.push(format!("outlast: {} bytes of older output were dropped", dropped - from));
+            let mut note = format!("outlast: {} bytes of older output were dropped", dropped - from);
+            note.extend(self.file.iter().map(|it| format!(" from memory; see {}", it.path.display())));
+            lines.push(note);
         }
         lines.reverse();
         Page { lines, next: self.origin + dropped + bytes.len() as u64 }
@@ -99,7 +116,7 @@ mod tests {
     use super::*;
 
     fn output(seconds: u64) -> Output {
-        Output::new("web", Arc::new(Metrics::new("0", Duration::ZERO)), Duration::from_secs(seconds))
+        Output::new("web", Arc::new(Metrics::new("0", Duration::ZERO)), Duration::from_secs(seconds), None)
     }
 
     #[test]

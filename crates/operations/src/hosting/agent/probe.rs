@@ -48,7 +48,8 @@ async fn get(port: u16, path: &str) -> Result<(), String> {
 }
 
 async fn execute(program: &str, service: &Launch) -> Result<(), String> {
-    let launch = Launch { command: vec![program.to_owned()], ..service.clone() };
+    let launch =
+        Launch { command: vec![program.to_owned()], cgroup_root: None, records: None, ..service.clone() };
     let mut process = Process::start(&launch, None).await?;
     let exit = process.wait().await;
     if exit == Exit::Status(0) { Ok(()) } else { Err(format!("{program:?} {exit}")) }

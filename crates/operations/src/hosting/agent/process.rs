@@ -1,5 +1,6 @@
 //! The node's end of a [`shim`]. Dropping a [`Process`] closes the shim's pipe, which kills the process tree.
 
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use tokio::task::JoinSet;
 use super::StopMode;
 use super::output::Output;
 use super::shim::{self, Exit, Launch};
+use super::tree;
 
 /// How long to wait for the last output of a process that has ended.
 const OUTPUT_WAIT: Duration = Duration::from_secs(2);
@@ -22,12 +24,14 @@ pub(super) struct Process {
     collector: JoinSet<()>,
     pid: u32,
     exit: Option<Exit>,
+    records: Option<PathBuf>,
 }
 
 impl Process {
     /// Without `output`, what the process prints is discarded.
     pub(super) async fn start(launch: &Launch, output: Option<Arc<Output>>) -> Result<Self, String> {
-        Self::spawn(launch, output).await.map_err(|why| format!("cannot start the process: {why}"))
+        let program = launch.command.first().map_or("", String::as_str);
+        Self::spawn(launch, output).await.map_err(|why| format!("cannot run {program:?}: {why}"))
     }
 
     async fn spawn(launch: &Launch, output: Option<Arc<Output>>) -> std::io::Result<Self> {
@@ -44,11 +48,16 @@ impl Process {
         let mut reports = BufReader::new(shim.stdout.take().expect("it is piped")).lines();
         let line = reports.next_line().await?.unwrap_or_else(|| Exit::ShimLost.to_string());
         let Ok(pid) = line.parse() else { return Err(std::io::Error::other(line)) };
-        Ok(Self { shim, reports, collector, pid, exit: None })
+        Ok(Self { shim, reports, collector, pid, exit: None, records: launch.records.clone() })
     }
 
     pub(super) fn pid(&self) -> u32 {
         self.pid
+    }
+
+    /// The ancestor of all its processes.
+    pub(super) fn shim(&self) -> Option<Pid> {
+        Pid::from_raw(i32::try_from(self.shim.id()?).ok()?)
     }
 
     /// Waits until the process tree has ended. Cancel safe.
@@ -74,6 +83,9 @@ impl Process {
         }
         let exit = self.wait().await;
         drop(self.shim.wait().await);
+        if let Some(records) = self.records.take() {
+            drop(tokio::task::spawn_blocking(move || tree::kill_orphans(&records)).await);
+        }
         drop(tokio::time::timeout(OUTPUT_WAIT, self.collector.join_next()).await);
         exit
     }

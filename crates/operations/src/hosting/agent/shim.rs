@@ -4,26 +4,33 @@
 //! a graceful stop. End of file, which also follows the node's death, kills at once. The shim prints the process id
 //! and later an `Exit`, and gives the service its standard error for all output.
 //!
-//! The shim stays the node's user, so a service under `hosting.user` cannot signal it. It starts the service through
-//! one more run of this binary, which asks Linux for SIGKILL on the shim's death and then executes the command.
+//! The shim stays the node's user, so a service under `hosting.user` cannot signal it.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait, waitpid};
+use runtime::config::Value;
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpgid, getpid, kill_process, kill_process_group, test_kill_process_group,
+    wait, waitpid,
+};
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::oneshot;
 
+use super::cgroup::Cgroup;
+use super::memory;
+use super::tree::{self, Record};
+
 /// The first argument of the binary that selects [`main`].
 pub const ARGUMENT: &str = "service-shim";
-/// The status of a command that could not be executed, as in shells.
-const CANNOT_RUN: u8 = 127;
+/// How often the shim lists its descendants and measures their memory.
+const WATCH_INTERVAL: Duration = Duration::from_millis(200);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process to start. It travels through a pipe, because it contains secrets.
 #[derive(Clone, Serialize, Deserialize)]
@@ -34,6 +41,11 @@ pub(super) struct Launch {
     /// User and group id, unless they are the node's.
     pub(super) user: Option<(u32, u32)>,
     pub(super) stop_timeout: Duration,
+    pub(super) memory_limit: Option<u64>,
+    /// The delegated cgroup. Without one, the shim enforces the limit itself.
+    pub(super) cgroup_root: Option<PathBuf>,
+    /// The directory for the shim's [`Record`].
+    pub(super) records: Option<PathBuf>,
 }
 
 /// How a process ended.
@@ -45,6 +57,8 @@ pub(super) enum Exit {
     Signal(i32),
     #[error("killed, because it was still running {0:?} after SIGTERM")]
     StopTimeout(Duration),
+    #[error("killed, because it exceeded its memory limit of {}", Value::Bytes(*.0))]
+    OutOfMemory(u64),
     #[error("its shim process ended unexpectedly")]
     ShimLost,
 }
@@ -61,23 +75,8 @@ pub(super) fn command() -> io::Result<Command> {
     Ok(command)
 }
 
-/// Runs the shim or, given the shim's process id and a command, executes that command.
-pub fn main(arguments: &[OsString]) -> ExitCode {
-    if let [shim, program, arguments @ ..] = arguments {
-        #[cfg(target_os = "linux")]
-        let _best_effort = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
-        if shim.to_str() == Some(std::os::unix::process::parent_id().to_string().as_str()) {
-            let error = Command::new(program).args(arguments).exec();
-            // An unreadable directory in PATH turns "not found" into "permission denied".
-            let hint = if program.to_string_lossy().contains('/') {
-                ""
-            } else {
-                "; check that it is in the node's PATH, or give its path"
-            };
-            drop(writeln!(io::stderr(), "cannot run {program:?}: {error}{hint}"));
-        }
-        return ExitCode::from(CANNOT_RUN);
-    }
+/// Runs the shim.
+pub fn main() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let report =
         runtime.and_then(|runtime| runtime.block_on(supervise())).unwrap_or_else(|error| error.to_string());
@@ -94,24 +93,70 @@ async fn supervise() -> io::Result<String> {
     let _ignored = unix::signal(SignalKind::terminate())?;
     let mut child_exits = unix::signal(SignalKind::child())?;
     #[cfg(target_os = "linux")]
-    let _best_effort = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+    let _best_effort = rustix::process::set_child_subreaper(Some(getpid()));
     let (stop, closed) = watch_pipe()?;
-    let pid = spawn(&launch)?;
+    // If the kernel refuses the cgroup, the shim enforces the limit itself.
+    let cgroup = launch.cgroup_root.as_ref().and_then(|root| Cgroup::enter(root, launch.memory_limit).ok());
+    let spawned = spawn(&launch);
+    cgroup.iter().try_for_each(Cgroup::leave)?;
+    let pid = spawned.inspect_err(|_| {
+        let _removed = cgroup.as_ref().map(Cgroup::remove);
+    })?;
     drop(writeln!(io::stdout(), "{}", pid.as_raw_nonzero()));
-    let stop_in_time = async {
-        if stop.await.is_ok() {
-            let _already_empty = kill_process_group(pid, Signal::TERM);
-            tokio::time::sleep(launch.stop_timeout).await;
+    let record = launch.records.as_ref().map(|directory| Record::new(directory, cgroup.clone()));
+    let run = async {
+        tokio::select! {
+            biased;
+            Ok(()) = stop => {}
+            exit = reap_until(pid, &mut child_exits) => return exit,
         }
+        let stopped = tokio::time::timeout(launch.stop_timeout, stop_tree(pid, &mut child_exits)).await;
+        stopped.unwrap_or(Exit::StopTimeout(launch.stop_timeout))
     };
     let exit = tokio::select! {
         biased;
-        exit = reap_until(pid, &mut child_exits) => exit,
+        exit = run => exit,
         _closed = closed => Exit::Signal(Signal::KILL.as_raw()),
-        () = stop_in_time => Exit::StopTimeout(launch.stop_timeout),
+        exit = watch_tree(record, launch.memory_limit.filter(|_| cgroup.is_none())) => exit,
     };
     kill_tree(pid);
-    Ok(serde_json::to_string(&exit)?)
+    let exceeded = launch.memory_limit.filter(|_| cgroup.as_ref().is_some_and(Cgroup::hit_limit));
+    let _removed = cgroup.as_ref().map(Cgroup::remove);
+    Ok(serde_json::to_string(&exceeded.map_or(exit, Exit::OutOfMemory))?)
+}
+
+/// Sends SIGTERM to every descendant once, and waits for all. A wrapper often ends before the program that it runs.
+async fn stop_tree(main: Pid, child_exits: &mut unix::Signal) -> Exit {
+    let mut outside = tree::descendants(getpid());
+    outside.retain(|pid| getpgid(Some(*pid)).is_ok_and(|group| group != main));
+    let _already_empty = kill_process_group(main, Signal::TERM);
+    for pid in outside {
+        let _ended = kill_process(pid, Signal::TERM);
+    }
+    let exit = reap_until(main, child_exits).await;
+    loop {
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) => {}
+            // Only Linux lets the shim adopt orphans.
+            Err(_) if test_kill_process_group(main).is_err() => return exit,
+            Ok(None) | Err(_) => tokio::time::sleep(STOP_POLL_INTERVAL).await,
+        }
+    }
+}
+
+/// Keeps the record current. Returns only if the descendants exceed `limit`.
+async fn watch_tree(mut record: Option<Record>, limit: Option<u64>) -> Exit {
+    let mut was_over = false;
+    loop {
+        let processes = tree::descendants(getpid());
+        record.iter_mut().for_each(|it| it.update(&processes));
+        // One measurement is not enough: between `vfork` and `exec`, a process counts twice.
+        match limit.filter(|limit| memory::exceeds(&processes, *limit)) {
+            Some(limit) if was_over => return Exit::OutOfMemory(limit),
+            exceeded => was_over = exceeded.is_some(),
+        }
+        tokio::time::sleep(WATCH_INTERVAL).await;
+    }
 }
 
 /// The first receiver gets a stop request, and the second fails when the pipe closes.
@@ -128,16 +173,31 @@ fn watch_pipe() -> io::Result<(oneshot::Receiver<()>, oneshot::Receiver<()>)> {
     Ok((stop, closed))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel's interface, not data")]
 fn spawn(launch: &Launch) -> io::Result<Pid> {
-    let mut command = command()?;
-    command.arg(std::process::id().to_string()).args(&launch.command).envs(&launch.environment);
+    const OOM_SCORE: &str = "/proc/self/oom_score_adj";
+    let (program, arguments) = launch.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+    let mut command = Command::new(program);
+    command.args(arguments).env_clear().envs(&launch.environment);
     command.current_dir(&launch.directory).stdin(Stdio::null()).stdout(io::stderr()).process_group(0);
     if let Some((user, group)) = launch.user {
         command.uid(user).gid(group);
     }
-    let explain =
-        |error: io::Error| io::Error::other(format!("{error}, in working directory {:?}", launch.directory));
-    command.spawn().map(|child| Pid::from_child(&child)).map_err(explain)
+    platform::real::confine_child(&mut command)?;
+    // The child inherits the score. If the machine runs out of memory, the kernel then kills services before the node.
+    let own_score = std::fs::read(OOM_SCORE);
+    drop(std::fs::write(OOM_SCORE, "1000"));
+    let spawned = command.spawn();
+    drop(own_score.and_then(|score| std::fs::write(OOM_SCORE, score)));
+    spawned.map(|child| Pid::from_child(&child)).map_err(|error| {
+        let hint = if program.contains('/') || !launch.directory.is_dir() {
+            format!(", in working directory {:?}", launch.directory)
+        } else {
+            // An unreadable directory in PATH turns "not found" into "permission denied".
+            "; check that it is in the node's PATH, or give its path".to_owned()
+        };
+        io::Error::other(error.to_string() + &hint)
+    })
 }
 
 /// Reaps children, including adopted ones, until `main` has ended.
@@ -157,7 +217,7 @@ async fn reap_until(main: Pid, child_exits: &mut unix::Signal) -> Exit {
 fn kill_tree(group: Pid) {
     let _already_empty = kill_process_group(group, Signal::KILL);
     while wait(WaitOptions::NOHANG).is_ok() {
-        let mut killed = children();
+        let mut killed = tree::children(getpid());
         killed.retain(|child| kill_process(*child, Signal::KILL).is_ok());
         if killed.is_empty() {
             return;
@@ -166,16 +226,4 @@ fn kill_tree(group: Pid) {
             let _reaped = waitpid(Some(child), WaitOptions::empty());
         }
     }
-}
-
-/// Empty on systems without `/proc`.
-#[expect(clippy::disallowed_methods, reason = "reads the process table, not data")]
-fn children() -> Vec<Pid> {
-    let parent_line = format!("\nPPid:\t{}\n", std::process::id());
-    let child = |entry: std::fs::DirEntry| {
-        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-        let status = std::fs::read(entry.path().join("status")).ok()?;
-        String::from_utf8_lossy(&status).contains(&parent_line).then_some(pid)
-    };
-    std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(child).collect()
 }

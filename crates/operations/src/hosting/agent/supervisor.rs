@@ -6,7 +6,8 @@
 //! any     --(new version, restart, unassigned)-->    stopping --> pending, or gone
 //! ```
 
-use std::sync::Arc;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::{ServiceInstance, ServiceInstanceState as State};
@@ -14,14 +15,18 @@ use engine::catalog::services::{Definition, ServiceVersion};
 use node::Node;
 use runtime::observe::{codes, rfc3339};
 use runtime::retry::RetryPolicy;
+use rustix::process::Pid;
 use tokio::sync::watch;
 
 use super::environment::{self, Prepared};
+use super::failures::Failures;
+use super::log_file::LogFile;
 use super::output::Output;
 use super::process::Process;
+use super::shim::Exit;
 use super::workspace::Workspace;
-use super::{Agent, StopMode, probe};
-use crate::hosting::LAST_OUTPUT;
+use super::{Agent, StopMode, memory, probe, tree};
+use crate::hosting::{LAST_OUTPUT, without_output};
 
 const RESTART: RetryPolicy = RetryPolicy::new(Duration::from_millis(100), Duration::from_secs(30));
 /// An instance that stays ready this long has recovered, and its backoff starts over.
@@ -32,6 +37,9 @@ const STARTUP_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Consecutive failed probes that cause a restart.
 const PROBE_FAILURES_MAX: u32 = 3;
+/// Time between leaving discovery and SIGTERM, for callers that have just resolved the address.
+const DISCOVERY_DELAY: Duration = Duration::from_secs(1);
+const MEMORY_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What should run. Every notification stops the current process.
 #[derive(Debug, Default)]
@@ -48,17 +56,31 @@ pub(super) struct Instance {
     /// `None` while nothing is assigned or running.
     status: watch::Sender<Option<ServiceInstance>>,
     pub(super) output: Arc<Output>,
+    pub(super) log: Arc<LogFile>,
+    failures: Mutex<Failures>,
 }
 
 impl Instance {
     pub(super) fn new(service: &str, node: &Node) -> Self {
-        let output = Arc::new(Output::new(service, Arc::clone(node.metrics()), node.clock().wall()));
+        let log = Arc::new(LogFile::new(node.config(), service));
+        let output = Arc::new(Output::new(
+            service,
+            Arc::clone(node.metrics()),
+            node.clock().wall(),
+            Some(Arc::clone(&log)),
+        ));
         Self {
             service: service.to_owned(),
             desired: watch::Sender::default(),
             status: watch::Sender::default(),
             output,
+            log,
+            failures: Mutex::default(),
         }
+    }
+
+    pub(super) fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn assign(&self, version: Option<&ServiceVersion>) {
@@ -109,6 +131,15 @@ pub(super) async fn run(agent: Arc<Agent>, instance: Arc<Instance>) {
     }
 }
 
+async fn sample_memory(node: &Node, service: &str, shim: Option<Pid>) -> Infallible {
+    loop {
+        let measure = move || shim.map(|shim| memory::usage(&tree::descendants(shim)));
+        let bytes = tokio::task::spawn_blocking(measure).await.ok().flatten();
+        node.metrics().hosting.set_memory(service, bytes);
+        tokio::time::sleep(MEMORY_SAMPLE_INTERVAL).await;
+    }
+}
+
 /// Supervises one version.
 struct Supervisor<'a> {
     agent: &'a Agent,
@@ -129,7 +160,9 @@ impl Supervisor<'_> {
             let service = self.instance.service.as_str();
             self.failures = self.failures.saturating_add(1);
             let backoff = RESTART.delay(self.failures, None);
-            let cause = why.split(LAST_OUTPUT).next().unwrap_or_default();
+            let cause = without_output(&why);
+            let now = self.agent.node.platform().clock.monotonic();
+            self.instance.failures().record(version, cause, self.failures, now);
             tracing::warn!(code = codes::SERVICE_FAILING.id, service, why = ?cause, ?backoff, "a service instance failed");
             self.agent.node.metrics().hosting.count_failure(service);
             self.status.restarts = self.status.restarts.saturating_add(1);
@@ -159,15 +192,25 @@ impl Supervisor<'_> {
         self.status.address = Some(prepared.address.clone());
         self.status.started_at = Some(self.timestamp());
         self.publish(State::Starting);
+        let sampling = sample_memory(&agent.node, &instance.service, process.shim());
         let failure = tokio::select! {
             biased;
             _changed = desired.changed() => None,
             exit = process.wait() => Some(exit.to_string()),
             why = self.watch_health(&version.definition, &prepared) => Some(why),
+            never = sampling => match never {},
         };
+        let was_ready = self.status.state == State::Ready;
         self.publish(State::Stopping);
         let mode = if failure.is_some() { StopMode::Graceful } else { desired.borrow().stop };
+        if was_ready && mode == StopMode::Graceful {
+            drop(tokio::time::timeout(DISCOVERY_DELAY, process.wait()).await);
+        }
         let exit = process.stop(mode).await;
+        agent.node.metrics().hosting.set_memory(&instance.service, None);
+        if matches!(exit, Exit::OutOfMemory(_)) {
+            agent.node.metrics().hosting.count_oom_kill(&instance.service);
+        }
         let Some(why) = failure else {
             self.note(&format!("stopped on request: {exit}"));
             return Ok(());
@@ -214,6 +257,7 @@ impl Supervisor<'_> {
     fn publish_ready(&mut self, ready_for: Duration) {
         if ready_for >= STABLE_AFTER {
             (self.status.failing, self.failures) = (false, 0);
+            self.instance.failures().recovered();
         }
         self.publish(State::Ready);
     }

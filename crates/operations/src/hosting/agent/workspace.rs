@@ -18,7 +18,6 @@ use super::artifact::Download;
 
 /// Only directories with this prefix are ever removed.
 const VERSION_PREFIX: &str = "outlast-v";
-const UNPACKED_BYTES_MAX: u64 = 2 << 30;
 
 /// The directory of one service.
 pub(super) struct Workspace(PathBuf);
@@ -133,11 +132,11 @@ fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
 
 fn stage(directory: &Path, download: Option<&Download>, owner: Option<(u32, u32)>) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(directory)?;
-    if let Some(Download { name, bytes }) = download {
+    if let Some(Download { name, bytes, unpacked_bytes_max }) = download {
         if name.ends_with(".tar.gz") || name.ends_with(".tgz") {
-            unpack(&mut flate2::read::MultiGzDecoder::new(&bytes[..]), directory)?;
+            unpack(&mut flate2::read::MultiGzDecoder::new(&bytes[..]), directory, *unpacked_bytes_max)?;
         } else if name.ends_with(".tar") {
-            unpack(&mut &bytes[..], directory)?;
+            unpack(&mut &bytes[..], directory, *unpacked_bytes_max)?;
         } else {
             write(&directory.join(name), bytes, 0o755)?;
         }
@@ -146,11 +145,13 @@ fn stage(directory: &Path, download: Option<&Download>, owner: Option<(u32, u32)
 }
 
 /// `tar` keeps entries and link traversals inside the directory, and drops owners and set-id bits.
-fn unpack(archive: &mut dyn Read, directory: &Path) -> io::Result<()> {
-    let mut archive = tar::Archive::new(Read::take(archive, UNPACKED_BYTES_MAX));
+fn unpack(archive: &mut dyn Read, directory: &Path, bytes_max: u64) -> io::Result<()> {
+    let mut archive = tar::Archive::new(Read::take(archive, bytes_max));
     let outcome = archive.unpack(directory);
     if archive.into_inner().limit() == 0 {
-        return Err(io::Error::other("the archive unpacks to more than 2 GiB"));
+        return Err(io::Error::other(
+            "the archive unpacks to more than eight times hosting.artifact_bytes_max",
+        ));
     }
     outcome.map_err(|why| {
         io::Error::other(format!("cannot unpack the archive: {}", runtime::observe::log::with_causes(&why)))
