@@ -31,9 +31,9 @@ function closeDropdowns(except) {
 
 /** @param {number} step */
 function focusRow(step) {
-  const rows = [...document.querySelectorAll("tbody tr:has(a)")];
+  const rows = [...document.querySelectorAll("tbody tr:has(a, summary), .cause")].filter((it) => it.clientHeight);
   const current = rows.findIndex((row) => row.contains(document.activeElement));
-  rows[current + step]?.querySelector("a")?.focus();
+  /** @type {HTMLElement | undefined} */ (rows[current + step]?.querySelector("a, summary"))?.focus();
 }
 
 document.addEventListener("click", ({ target }) => {
@@ -42,6 +42,13 @@ document.addEventListener("click", ({ target }) => {
   if (target.matches("#theme")) toggleTheme();
   if (target.matches("[data-copy]")) copyCommand(target);
   if (target.matches("[data-back]")) history.back();
+});
+
+document.addEventListener("change", ({ target }) => {
+  if (!(target instanceof HTMLInputElement) || !target.form?.matches(".selectable")) return;
+  const [all, ...rows] = [...target.form.querySelectorAll("input")].filter((input) => input.type === "checkbox");
+  if (target === all) rows.forEach((row) => (row.checked = all.checked));
+  all.checked = rows.every((row) => row.checked);
 });
 
 let previousKey = "";

@@ -6,6 +6,7 @@ const INTERVAL_MAX_MS = 30_000;
 const main = /** @type {HTMLElement} */ (document.querySelector("main"));
 const age = document.getElementById("age");
 const pause = document.getElementById("pause");
+const zone = document.getElementById("zone");
 
 let updatedAt = Date.now();
 let attemptedAt = updatedAt;
@@ -31,14 +32,34 @@ function patch(current, next) {
     if (value === null) current.removeAttribute(name);
     else current.setAttribute(name, value);
   }
-  const [before, after] = [[...current.childNodes], [...next.childNodes]];
-  before.slice(after.length).forEach((node) => node.remove());
-  after.forEach((node, index) => (before[index] ? patch(before[index], node) : current.append(node)));
+  patchChildren(current, next);
 }
 
-/** Rows must not move while the user selects text or is about to open one. */
+/**
+ * Pairs children by ID, and the others in order, so that an open step stays open when rows move.
+ * @param {Element} current
+ * @param {Element} next
+ */
+function patchChildren(current, next) {
+  /** @param {ChildNode} node */
+  const key = (node) => (node instanceof Element && node.getAttribute("id")) || node.nodeName;
+  const unpaired = [...current.childNodes];
+  const children = [...next.childNodes].map((node) => {
+    const index = unpaired.findIndex((old) => key(old) === key(node));
+    return { node, old: index < 0 ? undefined : unpaired.splice(index, 1)[0] };
+  });
+  unpaired.forEach((node) => node.remove());
+  children.forEach(({ node, old }, index) => {
+    const here = current.childNodes.item(index);
+    if (here !== old) current.insertBefore(old ?? node, here);
+    if (old) patch(old, node);
+  });
+}
+
+/** Rows must not move while the user selects rows or text, or is about to open a row. */
 function isInUse() {
-  const target = main.querySelector("tbody a:is(:hover, :focus-visible), .lane:active");
+  if (main.querySelector(".selectable :checked")) return true;
+  const target = main.querySelector(":is(tbody, .cause) :is(a, input):is(:hover, :focus-visible), .lane:active");
   return Date.now() - updatedAt < INTERVAL_MAX_MS && (target !== null || getSelection()?.type === "Range");
 }
 
@@ -59,6 +80,7 @@ async function refresh() {
   if (isPaused || isInUse()) return;
   patch(main, next);
   document.title = page.title;
+  zone?.replaceChildren(page.getElementById("zone")?.textContent ?? "");
   updatedAt = Date.now();
   showOffline(false);
 }
@@ -80,5 +102,20 @@ pause?.addEventListener("click", () => {
   isPaused = !isPaused;
   pause.textContent = isPaused ? "Go live" : "Pause";
 });
+
+// The server formats times in the zone that this cookie names. Lower-case `utc` records the user's choice.
+const localZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+const storedZone = /(?:^|; )outlast-zone=([^;]*)/.exec(document.cookie)?.[1] ?? "UTC";
+/** @param {string} name */
+const storeZone = (name) => (document.cookie = `outlast-zone=${name}; SameSite=Lax; Max-Age=31536000`);
+if (storedZone !== "utc" && storedZone !== localZone) {
+  storeZone(localZone);
+  attemptedAt = 0;
+}
+zone?.addEventListener("click", () => {
+  storeZone(zone.textContent === "UTC" ? localZone : "utc");
+  location.reload();
+});
+
 setInterval(tick, 500);
 tick();

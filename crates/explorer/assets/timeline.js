@@ -1,7 +1,13 @@
-// Drag to zoom. The interval goes into the URL, so the server draws it and the view can be shared.
+// Click anywhere on a step to open it. Drag to zoom.
+// The interval goes into the URL, so the server draws it and the view can be shared.
 
 /** A shorter drag, as a fraction of the width, is a click. */
 const DRAG_MIN = 0.01;
+
+document.addEventListener("click", ({ target }) => {
+  if (!(target instanceof Element) || target.closest("summary")) return;
+  target.closest(".step")?.querySelector("details")?.toggleAttribute("open");
+});
 
 document.addEventListener("pointerdown", (down) => {
   const lane = down.target instanceof Element ? down.target.closest(".timeline .lane") : null;

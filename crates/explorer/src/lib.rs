@@ -59,5 +59,6 @@ pub trait Host: Send + Sync {
 ///
 /// The host must already have rejected an `Origin` other than its own.
 pub fn respond(host: &dyn Host, request: Request<Option<Bytes>>) -> PendingResponse<'_> {
-    Box::pin(routes::respond(host, request))
+    let zone = session::cookie(request.headers(), view::zone::COOKIE).map(str::to_owned);
+    view::zone::scope(zone.as_deref(), Box::pin(routes::respond(host, request)))
 }

@@ -99,14 +99,17 @@ fn parse(request: &Request<Option<Bytes>>) -> Result<Params> {
 async fn get(ctx: &Context<'_>, name: &str) -> Result<Reply> {
     let page = match name {
         // Reading the hub `default` would create it.
-        "instances" | "entities" | "collections" | "schedules" | "workers" | "sites" | "backups"
+        "instances" | "failures" | "entities" | "collections" | "schedules" | "workers" | "sites"
+        | "backups"
             if ctx.session.hubs.is_empty() && ctx.session.serving =>
         {
             pages::overview::without_hubs(ctx).await
         }
-        "" => pages::overview::page(ctx).await,
+        "" => Box::pin(pages::overview::page(ctx)).await,
         "instances" => pages::instances::page(ctx).await,
         "instance" => pages::instance::page(ctx).await?,
+        "failures" => pages::failures::page(ctx).await?,
+        "selection" => pages::selection::preview(ctx).await?,
         "entities" => pages::entities::list(ctx).await?,
         "entity" => pages::entities::show(ctx).await?,
         "collections" => pages::collections::list(ctx).await?,
@@ -145,6 +148,7 @@ async fn post(ctx: &Context<'_>, name: &str) -> Result<Reply> {
         "action" => actions::submit(ctx).await,
         "command" => actions::command(ctx).map(Reply::Text),
         "bulk" => pages::bulk::apply(ctx).await.map(Reply::Page),
+        "selection" => pages::selection::apply(ctx).await.map(Reply::Page),
         "handover" => pages::handover::start(ctx).await,
         "task" => pages::restore::start(ctx).await,
         _ => Err(not_found("this page has no form".to_owned())),

@@ -3,7 +3,7 @@
 use serde_json::value::RawValue;
 
 use super::Input::{Argument, Flag, Hub, Json, Lines, Target, Text};
-use super::{Action, Field, Input, rewind};
+use super::{Action, Field, Input, drain, rewind};
 use crate::client::{Call, Result, invalid};
 use crate::params::Params;
 
@@ -17,6 +17,7 @@ const INSTANCE: Field = field("id", "Instance", Target);
 const ENTITY: Field = field("id", "Entity", Target);
 const SCHEDULE: Field = field("id", "Schedule", Target);
 const SERVICE: Field = field("id", "Service", Target);
+const NODE: Field = field("id", "Node", Target);
 const LINK: Field = field("id", "Task hub", Target);
 const REASON: Field = field("reason", "Reason", Text("Optional"));
 const DATA: Field = field("data", "Data (JSON)", Json);
@@ -206,6 +207,26 @@ pub(super) const ACTIONS: &[Action] = &[
         call: |_, form| Ok(api::undelete_service(form.get("id")).into()),
         result: "service",
         done: "Service undeleted",
+    },
+    Action {
+        verb: drain::VERB,
+        label: "Drain",
+        effect: "Moves all replicas and hosted services off the node, and places no new ones on it.",
+        is_destructive: true,
+        fields: &[NODE, field("force", "Skip the safety check. Replicas with no destination stay", Flag)],
+        call: |_, form| Ok(drain::request(form, false).into()),
+        result: "node",
+        done: "Drain started",
+    },
+    Action {
+        verb: "node resume",
+        label: "Resume",
+        effect: "Ends the drain, so that the node accepts replicas and hosted services again.",
+        is_destructive: false,
+        fields: &[NODE],
+        call: |_, form| Ok(api::resume_node(form.get("id")).into()),
+        result: "node",
+        done: "Node resumed",
     },
     Action {
         verb: "schedule pause",

@@ -1,6 +1,7 @@
 //! Actions that are one API call: a form with its effect and command line, then a redirect to the result.
 
 mod catalog;
+mod drain;
 mod rewind;
 
 use api::ProblemBody;
@@ -77,7 +78,7 @@ pub(crate) fn reset_link(ctx: &Context<'_>, instance: &api::Instance, event: u64
     let to = event.to_string();
     let params: [(&str, &str); 4] =
         [("verb", rewind::VERB), ("id", &instance.id), ("to", &to), ("execution", &instance.execution)];
-    html! { a href=(ctx.url("action", &params)) aria-label={ "Reset to event " (event) } { "Reset" } }
+    html! { a href=(ctx.url("action", &params)) { "Reset to this step…" } }
 }
 
 /// A link to the form of an action on the object `id`.
@@ -105,14 +106,17 @@ pub(crate) fn confirmation(ctx: &Context<'_>) -> Markup {
 }
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
-    let is_rewind = ctx.params.get("verb") == rewind::VERB;
-    let preview = if is_rewind { rewind::preview(ctx).await? } else { Markup::default() };
+    let preview = match ctx.params.get("verb") {
+        rewind::VERB => rewind::preview(ctx).await?,
+        drain::VERB => drain::preview(ctx).await,
+        _ => Markup::default(),
+    };
     form(ctx, None, &preview)
 }
 
 pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
     let action = requested(ctx)?;
-    let outcome = match execute(ctx, action).await {
+    let outcome = match execute(ctx, action, &ctx.params).await {
         Ok(outcome) => outcome,
         Err(problem) => return form(ctx, Some(&problem), &Markup::default()).map(Reply::Page),
     };
@@ -121,11 +125,21 @@ pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
     Ok(Reply::Redirect(ctx.url(action.result, &[("id", id), ("done", done)])))
 }
 
-async fn execute(ctx: &Context<'_>, action: &Action) -> Result<Outcome> {
+pub(crate) fn effect(verb: &str) -> Result<&'static str> {
+    Ok(find(verb)?.effect)
+}
+
+/// Runs an action for another page, and returns whether it changed anything.
+pub(crate) async fn apply(ctx: &Context<'_>, verb: &str, form: &Params) -> Result<bool> {
+    let action = find(verb)?;
+    Ok(execute(ctx, action, form).await?.changed != Some(false))
+}
+
+async fn execute(ctx: &Context<'_>, action: &Action, form: &Params) -> Result<Outcome> {
     for field in action.fields.iter().filter(|it| matches!(it.input, Input::Target | Input::Argument)) {
-        ctx.params.required(field.name)?;
+        form.required(field.name)?;
     }
-    let call = (action.call)(&ctx.hub, &ctx.params)?.header("idempotency-key", ctx.params.optional("key"));
+    let call = (action.call)(&ctx.hub, form)?.header("idempotency-key", form.optional("key"));
     Ok(decode(&ctx.api.send(call).await?).unwrap_or_default())
 }
 

@@ -3,7 +3,7 @@
 use api::{BulkAction, BulkRequest, BulkResult};
 use maud::html;
 
-use super::filters;
+use super::{failures, filters};
 use crate::client::{Result, invalid};
 use crate::context::Context;
 use crate::view::format::{clip, label, number, plural};
@@ -37,6 +37,7 @@ fn scope(action: BulkAction) -> &'static str {
 pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
     let (request, params) = (request(ctx, true)?, ctx.params.with(&[("cursor", "")]));
     let (mut query, mut total) = (filters::query(&params), 0);
+    let cause = failures::selected(ctx).await;
     let last = loop {
         let part = ctx.api.call(api::act_on_instances(&ctx.hub, &query, &request)).await?;
         total += part.matched;
@@ -54,6 +55,7 @@ pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
         form.card.stack.narrow method="post" action="./bulk" {
             h2 { "This affects " (count) " in " (ctx.hub) }
             p { (scope(request.action)) " Instances created from now on are left out." }
+            (cause)
             @if !filters::is_narrowed(&ctx.params) && !ctx.params.has("status") {
                 (view::notice(Tone::Warning, "No filter is set", "The action applies to the whole task hub."))
             }

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::client::Result;
 use crate::context::Context;
 use crate::shell::CommandLine;
-use crate::view::format::{bytes, clip, number, relative};
+use crate::view::format::{bytes, number, relative};
 use crate::view::{self, Page};
 
 const TITLE: &str = "Dictionaries and queues";
@@ -120,7 +120,7 @@ pub(crate) async fn show(ctx: &Context<'_>) -> Result<Page> {
         @for it in &list.items {
             tr {
                 @if let Some(key) = &it.key { td { (key) } }
-                td { code { (clip(it.value.get(), VALUE_CHARACTERS_MAX)) } }
+                td { code { (view::value::readable(it.value.get(), VALUE_CHARACTERS_MAX)) } }
                 td { (it.version) }
                 td { (relative(&it.modified_at, ctx.now)) }
             }

@@ -1,17 +1,22 @@
-//! Downloads a whole value that a page may have truncated.
+//! Downloads a history, or a whole value that a page may have truncated.
 
 use api::{Failure, HistoryEvent};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::history::HistoryReader;
-use crate::client::{Result, invalid, not_found};
+use crate::client::{Result, invalid, not_found, problem, unreadable};
 use crate::context::Context;
 use crate::routes::Reply;
+use crate::shell::CommandLine;
+
+/// A download is assembled in memory.
+const HISTORY_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) async fn file(ctx: &Context<'_>) -> Result<Reply> {
     let id = ctx.params.required("id")?;
     let instance = ctx.read(api::show_instance(&ctx.hub, id));
     let (name, value) = match ctx.params.get("part") {
+        "history" => return Ok(Reply::Download { name: "history", json: history(ctx, id).await? }),
         "input" => ("input", instance.await?.input),
         "output" => ("output", instance.await?.output),
         "status" => ("custom-status", instance.await?.custom_status),
@@ -23,6 +28,28 @@ pub(crate) async fn file(ctx: &Context<'_>) -> Result<Reply> {
     };
     let value = value.ok_or_else(|| not_found(format!("{id:?} has no {name}")))?;
     Ok(Reply::Download { name, json: Box::<str>::from(value).into() })
+}
+
+/// A JSON array with one event per line.
+async fn history(ctx: &Context<'_>, id: &str) -> Result<String> {
+    let (mut reader, mut json) = (HistoryReader::new(ctx, id), "[".to_owned());
+    while !reader.is_done() {
+        for event in reader.next_page().await? {
+            json += if json.len() > 1 { ",\n" } else { "\n" };
+            json += &serde_json::to_string(&event).map_err(|error| unreadable(&error))?;
+        }
+        if json.len() > HISTORY_BYTES_MAX {
+            let line = CommandLine::new("instance history").argument(id).option("hub", &ctx.hub);
+            let detail = format!("the explorer downloads at most {} MiB", HISTORY_BYTES_MAX >> 20);
+            return Err(problem(
+                422,
+                "history too large",
+                detail,
+                &format!("Run `{}`.", line.option("output", "jsonl")),
+            ));
+        }
+    }
+    Ok(json + "\n]\n")
 }
 
 fn encode(failure: Option<Failure>) -> Option<Box<RawValue>> {

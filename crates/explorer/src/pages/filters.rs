@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use crate::context::Context;
 use crate::params::Params;
 use crate::shell::CommandLine;
-use crate::view;
+use crate::view::{self, zone};
 
 /// Parameter names and labels.
 const TEXTS: [(&str, &str); 5] = [
@@ -17,19 +17,19 @@ const TEXTS: [(&str, &str); 5] = [
     ("custom_status", "Custom status contains"),
 ];
 const TIMES: [(&str, &str); 4] = [
-    ("created_from", "Created from (UTC)"),
-    ("created_before", "Created before (UTC)"),
-    ("updated_from", "Updated from (UTC)"),
-    ("updated_before", "Updated before (UTC)"),
+    ("created_from", "Created from"),
+    ("created_before", "Created before"),
+    ("updated_from", "Updated from"),
+    ("updated_before", "Updated before"),
 ];
 
-/// Completes the value of a `datetime-local` input to RFC 3339.
+/// The zone of the time filters. It is in the URL, so that a link selects the same instances for everyone.
+fn zone_of(params: &Params) -> &str {
+    view::format::or(params.get("zone"), "UTC")
+}
+
 fn time(params: &Params, name: &str) -> Option<String> {
-    params.optional(name).map(|text| match text.len() {
-        16 => text + ":00Z",
-        19 => text + "Z",
-        _ => text,
-    })
+    params.optional(name).map(|text| zone::resolve(&text, zone_of(params)).unwrap_or(text))
 }
 
 pub(super) fn query(params: &Params) -> InstanceQuery {
@@ -46,6 +46,7 @@ pub(super) fn query(params: &Params) -> InstanceQuery {
         created_before: time(params, "created_before"),
         updated_from: time(params, "updated_from"),
         updated_before: time(params, "updated_before"),
+        cause: params.optional("cause"),
         cursor: params.optional("cursor"),
         ..InstanceQuery::default()
     }
@@ -54,13 +55,14 @@ pub(super) fn query(params: &Params) -> InstanceQuery {
 /// Whether any filter other than the status is set.
 pub(super) fn is_narrowed(params: &Params) -> bool {
     params.has("roots")
+        || params.has("cause")
         || params.has("prefix")
         || TEXTS.iter().chain(&TIMES).any(|(name, _)| params.has(name))
 }
 
 pub(super) fn command(verb: &str, params: &Params) -> CommandLine {
     let mut line = CommandLine::new(&format!("instance {verb}"));
-    for name in ["hub", "status", "prefix"].into_iter().chain(TEXTS.map(|it| it.0)) {
+    for name in ["hub", "status", "cause", "prefix"].into_iter().chain(TEXTS.map(|it| it.0)) {
         for value in params.all(name) {
             line = line.option(&name.replace('_', "-"), &value);
         }
@@ -71,28 +73,33 @@ pub(super) fn command(verb: &str, params: &Params) -> CommandLine {
     line.flag("roots", params.has("roots"))
 }
 
-pub(super) fn form(ctx: &Context<'_>) -> Markup {
+pub(super) fn form(ctx: &Context<'_>, page: &str) -> Markup {
     let params = &ctx.params;
+    let has_times = TIMES.iter().any(|(name, _)| params.has(name));
+    let zone = if has_times { zone_of(params).to_owned() } else { zone::name() };
+    let kept = ["hub", "status", "cause", "sort"].map(|name| (name, params.get(name)));
     html! {
-        form.card action="./instances" {
-            (view::hidden(&Params::default().with(&[("hub", &ctx.hub), ("status", params.get("status"))])))
+        details.fold open[is_narrowed(params)] { summary.button { "Filters" } }
+        form.card action={ "./" (page) } {
+            (view::hidden(&Params::default().with(&kept).with(&[("zone", &zone)])))
             div.fields {
                 @for (name, label) in TEXTS { label { (label) input name=(name) value=(params.get(name)); } }
                 @for tag in params.all("tag").iter().skip(1) {
                     label { "And tag" input name="tag" value=(tag); }
                 }
-                label.check { input type="checkbox" name="roots" checked[params.has("roots")]; "Roots only" }
                 button.button.accent { "Search" }
-                @if is_narrowed(params) { a.button href=(ctx.url("instances", &[])) { "Clear" } }
+                @if is_narrowed(params) { a.button href=(ctx.url(page, &[])) { "Clear" } }
             }
-            details open[params.has("prefix") || TIMES.iter().any(|(name, _)| params.has(name))] {
-                summary { "Time and prefix" }
+            details open[params.has("prefix") || params.has("roots") || has_times] {
+                summary { "More filters" }
                 div.fields {
                     @for (name, label) in TIMES {
                         label { (label) input type="datetime-local" name=(name) value=(params.get(name)); }
                     }
                     label { "ID prefix" input name="prefix" value=(params.get("prefix")); }
+                    label.check { input type="checkbox" name="roots" checked[params.has("roots")]; "Roots only" }
                 }
+                p.muted { "Times are in " (view::format::clip(&zone, 40)) "." }
             }
         }
     }

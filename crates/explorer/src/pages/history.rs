@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use crate::client::Result;
 use crate::context::Context;
 use crate::view::format::{clip, exact};
-use crate::view::{self, value};
+use crate::view::{self, value, zone};
 
 const ROWS_PER_PAGE: u64 = 100;
 /// Longer values are folded.
@@ -57,7 +57,7 @@ pub(super) async fn render(ctx: &Context<'_>, instance: &Instance) -> Result<Mar
         @if rows.is_empty() {
             (view::empty("No events here", "The history begins when a worker runs the first turn."))
         } @else {
-            (view::table(&["#", "Time (UTC)", "Event", "Task", "Name", "Value"], &html! {
+            (view::table(&["#", "Time", "Event", "Task", "Name", "Value"], &html! {
                 @for row in rows { (row) }
             }))
         }
@@ -77,7 +77,7 @@ fn row(ctx: &Context<'_>, id: &str, event: &HistoryEvent) -> Markup {
     html! {
         tr.muted[event.kind.starts_with("Orchestrator")] {
             td.nowrap { (event.number) }
-            td { time datetime=(event.at) title=(event.at) { (event.at.get(11..23).unwrap_or(&event.at)) } }
+            td { time datetime=(event.at) title=(event.at) { (zone::show(&event.at, "%T%.3f")) } }
             td.nowrap { (event.kind) }
             td.nowrap { @if let Some(task) = event.task { (task) } }
             td {
@@ -90,17 +90,19 @@ fn row(ctx: &Context<'_>, id: &str, event: &HistoryEvent) -> Markup {
             td {
                 @if let Some(due) = &event.fire_at { "Due " (exact(due)) }
                 @if let Some(json) = event.value.as_deref() {
-                    @if json.get().len() <= INLINE_BYTES_MAX { code { (json.get()) } } @else {
+                    @if json.get().len() <= INLINE_BYTES_MAX {
+                        code { (api::readable_json(json.get())) }
+                    } @else {
                         details {
-                            summary { code { (clip(json.get(), INLINE_BYTES_MAX - 10)) } }
+                            summary { code { (value::readable(json.get(), INLINE_BYTES_MAX - 10)) } }
                             (value::json(Some(json), &download("value")))
                         }
                     }
                 }
                 @if let Some(failure) = &event.failure {
                     details {
-                        summary.bad { "Failed: " (clip(&failure.message, INLINE_BYTES_MAX)) }
-                        (value::failure(failure, &download("failure")))
+                        summary.bad { "Failed: " (value::readable(&failure.message, INLINE_BYTES_MAX)) }
+                        (value::failure(failure, &download("failure"), false))
                     }
                 }
             }

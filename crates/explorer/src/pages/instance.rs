@@ -32,7 +32,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
                 }
             }
             @if let Some(failure) = &instance.failure {
-                div.notice.bad { (value::failure(failure, &download("failure"))) }
+                div.notice.bad { (value::failure(failure, &download("failure"), false)) }
             }
         }
         section.card { (facts(ctx, &instance)) }
@@ -41,6 +41,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
                 (view::tab(&ctx.url("instance", &[("id", id)]), !shows_history, &"Timeline"))
                 (view::tab(&ctx.url("instance", &[("id", id), ("tab", "history")]), shows_history,
                     &html! { "History" small { (number(instance.history_events)) } }))
+                a.aside href=(download("history")) { "Download history" }
             }
             (tab.unwrap_or_else(|problem| view::problem(&problem)))
         }
@@ -56,19 +57,20 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         }
         (CommandLine::new("instance show").argument(id).option("hub", &ctx.hub))
     };
-    let is_stuck = instance
-        .waiting_for
-        .as_ref()
-        .is_some_and(|it| matches!(it.kind, WaitingKind::Stuck | WaitingKind::Held));
     let buttons = html! {
         @if !instance.status.is_final() { (actions::button(ctx, "instance raise", id)) }
         @for action in BulkAction::ALL {
-            @if action.applies_to(instance.status, is_stuck) {
+            @if allows(&instance, action) {
                 (actions::button(ctx, &format!("instance {action}"), id))
             }
         }
     };
     Ok(Page { badge: view::status(instance.status), buttons, ..Page::live(id, body) })
+}
+
+pub(super) fn allows(instance: &Instance, action: BulkAction) -> bool {
+    let kind = instance.waiting_for.as_ref().map(|it| &it.kind);
+    action.applies_to(instance.status, matches!(kind, Some(WaitingKind::Stuck | WaitingKind::Held)))
 }
 
 pub(super) fn waiting(waiting: &WaitingFor) -> String {

@@ -1,21 +1,22 @@
 //! Instance search.
 
-use api::{BulkAction, Hub, Instance, InstanceList, Status};
+use api::{BulkAction, Hub, Instance, InstanceList, InstanceSort, Status};
 use maud::{Markup, html};
 
-use super::{filters, overview};
+use super::{failures, filters, overview, selection};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
 use crate::view::format::{between, clip, label, number, parse_time, relative};
 use crate::view::{self, Page, Tone, value};
 
-const PAGE_SIZE: usize = 50;
+pub(super) const PAGE_SIZE: usize = 50;
 /// After this long, a search returns what it has, with a link to continue.
 const SEARCH_MS_MAX: i64 = 3_000;
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Page {
-    let (hub, list) = tokio::join!(ctx.read(api::show_hub(&ctx.hub)), search(ctx));
+    let (hub, list, cause) =
+        tokio::join!(ctx.read(api::show_hub(&ctx.hub)), search(ctx), failures::selected(ctx));
     let body = html! {
         div.banners {
             @if let Some(hub) = hub.as_ref().ok().filter(|hub| !hub.freezes.is_empty()) {
@@ -23,15 +24,19 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
                     "No work runs until it is thawed on the Backups page."))
             }
             @if let Ok(list) = &list { (view::staleness(list.as_of.as_ref())) }
+            (cause)
         }
-        (filters::form(ctx))
+        (filters::form(ctx, "instances"))
         section.card {
             (status_tabs(ctx, hub.as_ref().ok().filter(|_| !filters::is_narrowed(&ctx.params))))
             (list.as_ref().map_or_else(|problem| view::problem(problem), |list| results(ctx, list)))
         }
-        (filters::command("list", &ctx.params))
+        (filters::command("list", &ctx.params).option("sort", sort(ctx).as_str()))
     };
     let buttons = html! {
+        @if matches!(ctx.params.get("status"), "failed" | "held" | "stuck") {
+            a.button href=(ctx.url_with("failures", &[("cause", ""), ("cursor", "")])) { "Group by cause" }
+        }
         details.dropdown.end {
             summary.button { "Bulk action" }
             div {
@@ -47,9 +52,14 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     Page { buttons, status: list.map_or_else(|it| it.status, |_| 200), ..Page::live("Instances", body) }
 }
 
+fn sort(ctx: &Context<'_>) -> InstanceSort {
+    ctx.params.get("sort").parse().unwrap_or(InstanceSort::Newest)
+}
+
 /// Fills a page. One API request examines a bounded number of rows, so it may return fewer.
 async fn search(ctx: &Context<'_>) -> Result<InstanceList> {
     let (mut query, mut found) = (filters::query(&ctx.params), InstanceList::default());
+    query.sort = Some(sort(ctx));
     loop {
         query.limit = Some(PAGE_SIZE - found.instances.len());
         let page = ctx.read(api::list_instances(&ctx.hub, &query)).await?;
@@ -60,10 +70,6 @@ async fn search(ctx: &Context<'_>) -> Result<InstanceList> {
             break;
         }
         query.cursor = page.next;
-    }
-    // Sorting one page of several would suggest that it holds the newest instances.
-    if found.next.is_none() && !ctx.params.has("cursor") {
-        found.instances.sort_by(|a, b| b.created_at.cmp(&a.created_at));
     }
     Ok(found)
 }
@@ -90,9 +96,6 @@ fn results(ctx: &Context<'_>, list: &InstanceList) -> Markup {
     html! {
         @if !list.instances.is_empty() {
             (table(ctx, &list.instances))
-            @if list.next.is_some() {
-                p.muted { "Listed by partition. Filter by time to see the newest instances." }
-            }
         } @else if list.next.is_some() {
             (view::empty("No matches so far", "Part of the hub was searched. Continue with the next page."))
         } @else if filters::is_narrowed(&ctx.params) || ctx.params.has("status") {
@@ -110,7 +113,8 @@ fn results(ctx: &Context<'_>, list: &InstanceList) -> Markup {
 fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
     let rows = html! {
         @for it in instances {
-            tr {
+            tr id={ "row-" (api::percent_encode(&it.id)) } {
+                td { input type="checkbox" name="id" value=(it.id) aria-label={ "Select " (it.id) }; }
                 td { (view::status(it.status)) }
                 td { (view::instance_link(ctx, &it.id)) }
                 td {
@@ -120,7 +124,7 @@ fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
                 td { (relative(&it.created_at, ctx.now)) }
                 td.nowrap { (duration(it, ctx.now)) }
                 td.muted {
-                    @if let Some(failure) = &it.failure { (clip(&failure.message, 70)) " " }
+                    @if let Some(failure) = &it.failure { (value::readable(&failure.message, 70)) " " }
                     @if let Some(waiting) = &it.waiting_for {
                         (clip(&super::instance::waiting(waiting), 70)) " "
                     }
@@ -129,7 +133,27 @@ fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
             }
         }
     };
-    view::table(&["Status", "Instance", "Name", "Created", "Duration", "Details"], &rows)
+    let column = |title: &str, order: InstanceSort, direction: &str| {
+        let href = ctx.url_with("instances", &[("sort", order.as_str()), ("cursor", "")]);
+        html! { th aria-sort=[(sort(ctx) == order).then_some(direction)] { a href=(href) { (title) } } }
+    };
+    html! {
+        // A browser would restore the ticks by position, and rows move.
+        form.selectable action="./selection" autocomplete="off" {
+            div.scroll tabindex="0" { table.instances {
+                thead { tr {
+                    th { input.scripted type="checkbox" data-all aria-label="Select all rows"; }
+                    th { "Status" }
+                    (column("Instance", InstanceSort::Id, "other"))
+                    th { "Name" }
+                    (column("Created", InstanceSort::Newest, "descending"))
+                    th { "Duration" } th { "Details" }
+                } }
+                tbody { (rows) }
+            } }
+            (selection::toolbar(ctx))
+        }
+    }
 }
 
 pub(super) fn duration(instance: &Instance, now: i64) -> String {

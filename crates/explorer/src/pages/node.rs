@@ -3,10 +3,11 @@
 use maud::html;
 
 use super::topology::{self, Topology};
+use crate::actions;
 use crate::client::{Result, not_found};
 use crate::context::Context;
-use crate::view::format::{label, or, relative};
-use crate::view::{self, Page, fact};
+use crate::view::format::{label, or, plural, relative};
+use crate::view::{self, Page, Tone, fact};
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let id = ctx.params.required("id")?;
@@ -24,8 +25,13 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
             }
         }
     };
+    let is_draining = node.state == api::ClusterNodeState::Draining;
     let body = html! {
         (topology.caveats)
+        @if is_draining {
+            (view::notice(Tone::Active, &format!("Draining: {} left", plural(node.replicas.into(), "replica")),
+                "`outlast cluster plan` shows the next moves."))
+        }
         section.card {
             dl.facts {
                 (fact("Peer address", &or(&node.address, "None")))
@@ -49,6 +55,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let buttons = html! {
         @if !node.address.is_empty() {
             a.button href=(ctx.url("map", &[("level", "node"), ("domain", &node.name)])) { "What if it fails?" }
+            (actions::button(ctx, if is_draining { "node resume" } else { "node drain" }, &node.name))
         }
     };
     Ok(Page { badge: topology.node_badge(node), buttons, ..Page::live(&node.name, body) })

@@ -7,7 +7,7 @@ use api::{
 use futures_util::future::join_all;
 use maud::{Markup, html};
 
-use super::{backups, exposure, links, sites, topology};
+use super::{backups, exposure, links, outage, sites, topology, trend};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
@@ -25,22 +25,32 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     if ctx.session.credential.as_ref().is_some_and(|it| !it.hubs.is_empty()) {
         return scoped(ctx, &names, &rates.await).await;
     }
-    let (hubs, status, health, nodes, plan, backup, rates) = tokio::join!(
+    let (hubs, mut status, mut health, nodes, plan, backup, rates, trend) = tokio::join!(
         active_hubs(ctx),
         ctx.api.call(api::status()),
         ctx.api.call(api::show_health(&api::HealthQuery::default())),
         ctx.api.call(api::list_nodes()),
         ctx.api.call(api::show_cluster_plan()),
         async { if ctx.session.serving { ctx.api.call(api::backup_status()).await.ok() } else { None } },
-        rates
+        rates,
+        trend::panel(ctx)
     );
+    let nodes = nodes.ok().map(|it| it.nodes);
+    let codes = status.as_ref().map(outage::codes).unwrap_or_default();
+    if !codes.is_empty()
+        && let (Ok(status), Ok(health)) = (&mut status, &mut health)
+    {
+        outage::drop_consequences(status, health);
+        let other = html! { (warnings_by_advice(&status.warnings)) (topology::findings(ctx, health, "")) };
+        return outage::page(ctx, &codes, nodes.as_deref().unwrap_or_default(), &other);
+    }
     let total = |statuses: &[Status]| {
         view::count(hubs.as_ref().and_then(|hubs| hubs.iter().map(|hub| instances(hub, statuses)).sum()))
     };
     let hubs = hubs.as_deref().or(status.as_ref().ok().map(|it| it.hubs.as_slice())).unwrap_or_default();
     let linked = status.as_ref().map_or(&[][..], |it| &it.links[..]);
-    let nodes = nodes.ok().map(|it| it.nodes);
     let body = html! {
+        (view::not_serving(ctx))
         div.stats {
             (view::stat("Nodes", &nodes.as_deref().map_or_else(view::unknown, reachable), "reachable"))
             (view::stat("Running", &total(&[Status::Running]), "instances"))
@@ -48,6 +58,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
             (view::stat("Failed", &total(&[Status::Failed]), "retained"))
         }
         (view::card("Health", &health_panel(ctx, &status, &health)))
+        (trend)
         @if !names.is_empty() || linked.is_empty() {
             (view::card("Task hubs", &hub_table(ctx, &names, hubs, &rates, backup.as_ref())))
         }
@@ -69,7 +80,8 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
 
 /// The overview for a credential that is limited to some hubs.
 async fn scoped(ctx: &Context<'_>, names: &[&String], rates: &[Option<InstanceCount>]) -> Page {
-    let (linked, hubs, backups) = tokio::join!(
+    let (trend, linked, hubs, backups) = tokio::join!(
+        trend::panel(ctx),
         links::visible(ctx),
         join_all(names.iter().map(|hub| ctx.api.call(api::show_hub(hub)))),
         join_all(names.iter().map(|hub| ctx.api.call(api::hub_backup_status(hub))))
@@ -80,6 +92,8 @@ async fn scoped(ctx: &Context<'_>, names: &[&String], rates: &[Option<InstanceCo
         ..Default::default()
     };
     let body = html! {
+        (view::not_serving(ctx))
+        (trend)
         (view::card("Task hubs", &hub_table(ctx, names, &hubs, rates, Some(&backup))))
         (links::panel(&linked.unwrap_or_default().links))
         p.muted { "Cluster health needs a credential for all task hubs." }
@@ -216,13 +230,13 @@ fn hub_table(
                         (count(&[Status::Pending, Status::Running]))
                     }
                     @if let Some(held) = hub.and_then(|hub| hub.held).filter(|held| *held > 0) {
-                        " " a.badge.bad href=(link("instances", "held")) { (number(held)) " held" }
+                        " " a.badge.bad href=(link("failures", "held")) { (number(held)) " held" }
                     }
                     @if let Some(stuck) = hub.and_then(|hub| hub.stuck).filter(|stuck| *stuck > 0) {
-                        " " a.badge.bad href=(link("instances", "stuck")) { (number(stuck)) " stuck" }
+                        " " a.badge.bad href=(link("failures", "stuck")) { (number(stuck)) " stuck" }
                     }
                 }
-                td { a href=(link("instances", "failed")) { (count(&[Status::Failed])) } }
+                td { a href=(link("failures", "failed")) { (count(&[Status::Failed])) } }
                 td { a href=(link("backups", "")) { (backups::rpo(backups::of_hub(backup, name))) } }
             }
         }

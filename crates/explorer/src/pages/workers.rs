@@ -1,43 +1,33 @@
-//! The workers of a task hub, by site and app, and its activity limits.
+//! The workers of a task hub, individually and by site and app, and its activity limits.
 
-use api::{HubLimits, WorkerState};
+use api::{HubLimits, HubWorkers, WorkerList, WorkerState};
 use maud::{Markup, html};
 
 use crate::client::Result;
 use crate::context::Context;
 use crate::shell::CommandLine;
-use crate::view::format::or;
+use crate::view::format::{millis, or, relative};
 use crate::view::{self, Page, Tone};
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
-    let (hub, limits) =
-        tokio::join!(ctx.api.call(api::show_hub(&ctx.hub)), ctx.api.call(api::show_limits(&ctx.hub)));
-    let hub = hub?;
-    let rows = html! {
-        @for it in &hub.workers {
-            @let (tone, state, meaning) = match it.state {
-                WorkerState::Works => (Tone::Good, "Active", "All work"),
-                WorkerState::RunsActivities => (
-                    Tone::Active,
-                    "Activities",
-                    "Activities that the lease policy allows",
-                ),
-                WorkerState::StandsBy => (Tone::Neutral, "Standby", "Nothing until it owns the hub"),
-                WorkerState::Refused => (Tone::Bad, "Rejected", "Nothing, because another app owns the hub"),
-                WorkerState::Unknown => (Tone::Unknown, "Unknown", ""),
-            };
-            tr {
-                td { (view::badge(tone, state)) } td { (or(&it.site, "–")) } td { (or(&it.app, "–")) }
-                td { (it.connected) } td.muted { (meaning) }
-            }
-        }
-    };
+    let (hub, list, limits) = tokio::join!(
+        ctx.api.call(api::show_hub(&ctx.hub)),
+        ctx.api.call(api::list_workers(&ctx.hub)),
+        ctx.api.call(api::show_limits(&ctx.hub))
+    );
+    let list = list?;
     let body = html! {
         section.card {
-            @if hub.workers.is_empty() {
-                (view::empty("No workers are known to this node",
+            (view::missing_nodes(&list.missing_nodes))
+            @if list.workers.is_empty() {
+                (view::empty("No connected workers",
                     "Point a Durable Task SDK worker at the gRPC address of any node. `outlast status` shows it."))
-            } @else { (view::table(&["State", "Site", "App", "Connected", "Receives"], &rows)) }
+            } @else { (worker_table(ctx, &list)) }
+        }
+        @match &hub {
+            Ok(hub) if hub.workers.is_empty() => {}
+            Ok(hub) => { (view::card("By site and app", &group_table(&hub.workers))) }
+            Err(problem) => { (view::problem(problem)) }
         }
         (view::card("Activity limits", &match &limits {
             Ok(limits) => limit_table(limits),
@@ -45,6 +35,68 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         }))
     };
     Ok(Page::live("Workers", body))
+}
+
+/// A badge, and the work that such a worker receives.
+fn describe(state: WorkerState) -> (Markup, &'static str) {
+    let (tone, label, meaning) = match state {
+        WorkerState::Works => (Tone::Good, "Active", "All work"),
+        WorkerState::RunsActivities => {
+            (Tone::Active, "Activities", "Activities that the lease policy allows")
+        }
+        WorkerState::StandsBy => (Tone::Neutral, "Standby", "Nothing until it owns the hub"),
+        WorkerState::Refused => (Tone::Bad, "Rejected", "Nothing, because another app owns the hub"),
+        WorkerState::Unknown => (Tone::Unknown, "Unknown", ""),
+    };
+    (view::badge(tone, label), meaning)
+}
+
+fn worker_table(ctx: &Context<'_>, list: &WorkerList) -> Markup {
+    let rows = html! {
+        @for it in &list.workers {
+            @let (address, agent) = it.label.split_once(", ").unwrap_or(("", &it.label));
+            tr {
+                td {
+                    @if let Some(time) = it.unresponsive_ms {
+                        (view::badge(Tone::Bad, &format!("No response for {}", millis(time))))
+                    } @else { (describe(it.state.unwrap_or(WorkerState::Unknown)).0) }
+                }
+                td { code { (address) } p.muted { (agent) } }
+                td.nowrap {
+                    @if it.node.is_empty() { "This node" }
+                    @else { a href=(ctx.url("node", &[("id", &it.node)])) { (it.node) } }
+                }
+                td { (or(&it.site, "–")) } td { (or(&it.app, "–")) }
+                td { (relative(&it.connected_at, ctx.now)) }
+                td { (it.running) } td { (it.activity_slots) }
+                td {
+                    @for name in &it.names { span.tag { (name) } }
+                    @match it.name_count {
+                        None => { span.muted { "Any name" } }
+                        Some(count) if count > it.names.len() => { span.muted { "+" (count - it.names.len()) } }
+                        Some(_) => {}
+                    }
+                }
+            }
+        }
+    };
+    html! {
+        (view::table(&["State", "Worker", "Node", "Site", "App", "Connected", "Running", "Slots", "Accepts"], &rows))
+        @if list.total > list.workers.len() { p.muted { (list.total - list.workers.len()) " more are connected." } }
+    }
+}
+
+fn group_table(groups: &[HubWorkers]) -> Markup {
+    let rows = html! {
+        @for it in groups {
+            @let (badge, meaning) = describe(it.state);
+            tr {
+                td { (badge) } td { (or(&it.site, "–")) } td { (or(&it.app, "–")) }
+                td { (it.connected) } td.muted { (meaning) }
+            }
+        }
+    };
+    view::table(&["State", "Site", "App", "Connected", "Receives"], &rows)
 }
 
 fn limit_table(limits: &HubLimits) -> Markup {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::{Tone, format};
+use super::{Tone, format, zone};
 
 /// The visible interval, in Unix milliseconds.
 #[derive(Clone, Copy)]
@@ -53,8 +53,8 @@ impl Scale {
 
     /// An axis with dates or times of day.
     pub(crate) fn clock_axis(self) -> Markup {
-        let part = if self.length() > 86_400_000 { 5..16 } else { 11..19 };
-        self.axis(&|at| format::exact(&format::rfc3339(at)).get(part.clone()).unwrap_or_default().to_owned())
+        let pattern = if self.length() > 86_400_000 { "%m-%d %H:%M" } else { "%T" };
+        self.axis(&|at| zone::show(&format::rfc3339(at), pattern))
     }
 }
 

@@ -1,7 +1,9 @@
-//! Formats numbers, times and labels. Times are Unix milliseconds and are shown in UTC.
+//! Formats numbers, times and labels. Times are Unix milliseconds and are shown in the user's zone.
 
 use jiff::Timestamp;
 use maud::{Markup, html};
+
+use super::zone;
 
 pub(crate) fn number(value: u64) -> String {
     if value < 1_000 { value.to_string() } else { format!("{},{:03}", number(value / 1_000), value % 1_000) }
@@ -45,7 +47,12 @@ pub(crate) fn rfc3339(at: i64) -> String {
 
 /// Such as `2027-01-05 09:00:00 UTC`.
 pub(crate) fn exact(at: &str) -> String {
-    at.get(..19).map_or_else(|| at.to_owned(), |seconds| seconds.replace('T', " ") + " UTC")
+    zone::show(at, "%F %T %Z")
+}
+
+/// Like [`exact`], with milliseconds.
+pub(crate) fn precise(at: &str) -> String {
+    zone::show(at, "%F %T%.3f %Z")
 }
 
 /// Such as `5 min ago`, with the exact time as a tooltip.

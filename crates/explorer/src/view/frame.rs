@@ -2,7 +2,7 @@
 
 use maud::{DOCTYPE, Markup, html};
 
-use super::{Page, Refresh, Tone, badge, format};
+use super::{Page, Refresh, Tone, badge, format, zone};
 use crate::context::Context;
 use crate::params::url;
 use crate::{actions, assets};
@@ -24,9 +24,16 @@ const MENU: &[MenuItem] = &[
     MenuItem {
         group: "Task hub",
         label: "Instances",
-        pages: &["instances", "instance", "bulk"],
+        pages: &["instances", "instance", "bulk", "selection"],
         key: 'i',
         icon: "M2 3.5h7M5 8h7M8 12.5h6",
+    },
+    MenuItem {
+        group: "",
+        label: "Failures",
+        pages: &["failures"],
+        key: 'f',
+        icon: "M8 2l6.5 12h-13zM8 6.5V10M8 12v.01",
     },
     MenuItem {
         group: "",
@@ -172,18 +179,11 @@ pub(crate) fn signed_in(
     let body = html! {
         a.skip href="#main" { "Skip to content" }
         (menu(ctx, name))
-        (top_bar(ctx, section.map_or("", |item| item.pages[0])))
+        (top_bar(ctx, section.map_or("", |item| item.pages[0]), can_reload))
         main id="main" data-refresh=[interval_ms.filter(|_| can_reload)] {
             div.banners {
-                @if !ctx.session.serving && name != "recovery" {
-                    div.notice.bad {
-                        strong { "This node is not serving" }
-                        p {
-                            "It shows what it last knew. "
-                            a href=(ctx.url("recovery", &[])) { "See how to recover" }
-                        }
-                    }
-                }
+                // These two pages explain it themselves.
+                @if !matches!(name, "" | "recovery") { (super::not_serving(ctx)) }
                 (actions::confirmation(ctx))
             }
             div.heading {
@@ -206,6 +206,7 @@ fn menu(ctx: &Context<'_>, name: &str) -> Markup {
     html! {
         nav.menu aria-label="Main" {
             (brand())
+            details.fold { summary.button { "Menu" } }
             @for item in MENU {
                 @if !item.group.is_empty() { span.group { (item.group) } }
                 a href=(ctx.url(item.pages[0], &[])) data-key=(item.key)
@@ -221,7 +222,7 @@ fn menu(ctx: &Context<'_>, name: &str) -> Markup {
     }
 }
 
-fn top_bar(ctx: &Context<'_>, section: &str) -> Markup {
+fn top_bar(ctx: &Context<'_>, section: &str, can_reload: bool) -> Markup {
     html! {
         header.top {
             details.dropdown {
@@ -235,8 +236,13 @@ fn top_bar(ctx: &Context<'_>, section: &str) -> Markup {
             }
             span id="age" { "As of " (format::exact(&format::rfc3339(ctx.now))) }
             button.quiet.scripted id="pause" type="button" { "Pause" }
+            @if can_reload {
+                button.quiet.scripted id="zone" type="button" title="Switch between local time and UTC" {
+                    (zone::name())
+                }
+            }
             button.quiet.scripted id="theme" type="button" { "Theme" }
-            button.quiet.scripted type="button" popovertarget="shortcuts" { "Keys" }
+            button.quiet.scripted.wide type="button" popovertarget="shortcuts" { "Keys" }
             @if let Some(credential) = &ctx.session.credential {
                 details.dropdown.end {
                     summary.button {

@@ -4,6 +4,7 @@ pub(crate) mod chart;
 pub(crate) mod format;
 pub(crate) mod frame;
 pub(crate) mod value;
+pub(crate) mod zone;
 
 use api::{AsOf, HealthState, ProblemBody, Status, Warning};
 use maud::{Markup, html};
@@ -218,10 +219,30 @@ pub(crate) fn staleness(as_of: Option<&AsOf>) -> Markup {
     let Some(as_of) = as_of else { return Markup::default() };
     let mut text = match as_of.age_ms {
         Some(age) => format!("No leader answered. This data is up to {} old.", format::millis(age)),
-        None => format!("No leader has confirmed this data. Its last write was at {}.", as_of.written_at),
+        None => format!(
+            "No leader has confirmed this data. Its last write was at {}.",
+            format::exact(&as_of.written_at)
+        ),
     };
     if !as_of.missing.is_empty() {
         text += &format!(" Partitions {:?} have no replica here and are left out.", as_of.missing);
     }
     notice(Tone::Warning, "Read from this node's replicas", &text)
+}
+
+/// Warns that an answer lacks the share of some nodes.
+pub(crate) fn missing_nodes(names: &[String]) -> Markup {
+    let text = format!("These nodes did not respond and are left out: {}.", names.join(", "));
+    html! { @if !names.is_empty() { (notice(Tone::Unknown, "Incomplete", &text)) } }
+}
+
+pub(crate) fn not_serving(ctx: &Context<'_>) -> Markup {
+    html! {
+        @if !ctx.session.serving {
+            div.notice.bad {
+                strong { "This node is not serving" }
+                p { "It shows what it last knew. " a href=(ctx.url("recovery", &[])) { "See how to recover" } }
+            }
+        }
+    }
 }

@@ -10,28 +10,42 @@ use super::format::{bytes, clip};
 use crate::context::Context;
 
 const BLOCK_CHARACTERS_MAX: usize = 4_000;
+/// A surrogate pair.
+const ESCAPE_LENGTH_MAX: usize = 12;
 const INDENT_MAX: usize = 12;
 
 pub(crate) fn json(value: Option<&RawValue>, download: &str) -> Markup {
     let Some(text) = value.map(RawValue::get) else { return html! { p.muted { "None" } } };
-    let shown = clip(text, BLOCK_CHARACTERS_MAX);
+    excerpt(text, false, download)
+}
+
+/// JSON text, or only its start if it `is_truncated`.
+pub(crate) fn excerpt(text: &str, is_truncated: bool, download: &str) -> Markup {
+    let shown = readable(text, BLOCK_CHARACTERS_MAX);
     html! {
         pre tabindex="0" { (indent(&shown)) }
         p.muted {
-            @if shown != text { "Truncated. " }
-            a href=(download) { "Download " (bytes(text.len() as u64)) }
+            @if is_truncated || shown.ends_with('…') { "Truncated. " }
+            a href=(download) { "Download" @if !is_truncated { " " (bytes(text.len() as u64)) } }
         }
     }
 }
 
-pub(crate) fn failure(failure: &Failure, download: &str) -> Markup {
+/// The start of a payload, or of a message that may quote one, with its Unicode escapes decoded.
+pub(crate) fn readable(text: &str, characters: usize) -> String {
+    clip(&api::readable_json(&clip(text, characters * ESCAPE_LENGTH_MAX)), characters)
+}
+
+pub(crate) fn failure(failure: &Failure, download: &str, shows_trace: bool) -> Markup {
     html! {
         @for (depth, it) in std::iter::successors(Some(failure), |it| it.cause.as_deref()).enumerate() {
             p {
-                @if depth > 0 { "Caused by " } strong { (clip(&it.kind, 200)) } ": " (clip(&it.message, 1_000))
+                @if depth > 0 { "Caused by " } strong { (clip(&it.kind, 200)) } ": " (readable(&it.message, 1_000))
             }
             @if let Some(trace) = &it.stack_trace {
-                details { summary { "Stack trace" } pre tabindex="0" { (clip(trace, BLOCK_CHARACTERS_MAX)) } }
+                details open[shows_trace] {
+                    summary { "Stack trace" } pre tabindex="0" { (clip(trace, BLOCK_CHARACTERS_MAX)) }
+                }
             }
         }
         p.muted { a href=(download) { "Download the whole failure" } }

@@ -34,7 +34,7 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     server.restart()?;
     let mut report = first_page(&server)?;
     let pages = [
-        ("timeline of 50,000 events", "instance?id=long", "25,000 steps"),
+        ("timeline of 50,000 events", "instance?id=long", "Fan-out"),
         ("end of that history", "instance?id=long&tab=history&event=50000", ">50000<"),
     ];
     for (name, path, expected) in pages {
