@@ -13,8 +13,7 @@ pub const HEADROOM_BYTES: usize = 16 << 10;
 /// Parses a work item limit: a number of bytes, or a size such as `64MiB`.
 pub fn parse_item_bytes(field: &str, text: &str) -> Result<u32, String> {
     let kind = Kind::Bytes { min: ITEM_BYTES_MIN.into(), max: ITEM_BYTES_MAX.into() };
-    let unit = if text.bytes().all(|byte| byte.is_ascii_digit()) { "B" } else { "" };
-    match Value::parse(kind, &format!("{text}{unit}")) {
+    match Value::parse(kind, text) {
         Ok(Value::Bytes(bytes)) => Ok(u32::try_from(bytes).unwrap_or(ITEM_BYTES_MAX)),
         Ok(_) | Err(_) => Err(format!("{field}: {text:?} is not a valid size; allowed: {kind}")),
     }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::values::duration;
+use crate::values::{duration, size};
 
 /// The kind of a setting, with its bounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +49,7 @@ pub enum Kind {
 
 const BYTE_UNITS: [(&str, u64); 5] =
     [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
+const DECIMAL_UNITS: [(&str, u64); 3] = [("GB", 1_000_000_000), ("MB", 1_000_000), ("B", 1)];
 const TIME_UNITS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("ms", 1), ("m", 60_000), ("s", 1_000)];
 
@@ -110,7 +111,10 @@ impl Value {
                 let count = text.parse().map_err(|_| format!("`{text}` is not a whole number"))?;
                 within(count, min, max, text).map(Self::Count)
             }
-            Kind::Bytes { min, max } => within(parse_bytes(text)?, min, max, text).map(Self::Bytes),
+            Kind::Bytes { min, max } => {
+                let bytes = size::parse(text).map_err(|why| format!("`{text}` {why}"))?;
+                within(bytes, min, max, text).map(Self::Bytes)
+            }
             Kind::Duration { min, max } => {
                 let duration = duration::parse(text).map_err(|why| format!("`{text}` {why}"))?;
                 within(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX), min, max, text)?;
@@ -159,22 +163,8 @@ fn within(number: u64, min: u64, max: u64, text: &str) -> Result<u64, String> {
     Ok(number)
 }
 
-fn parse_bytes(text: &str) -> Result<u64, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let factor = BYTE_UNITS.iter().find(|(name, _)| api::is_keyword(unit, name)).map(|(_, factor)| *factor);
-    match (number.parse::<u64>(), factor) {
-        // Zero is the same in every unit.
-        (Ok(0), _) if unit.is_empty() => Ok(0),
-        (Ok(number), Some(factor)) => {
-            number.checked_mul(factor).ok_or_else(|| format!("`{text}` is too large"))
-        }
-        _ => Err(format!("`{text}` is not a number with a unit, like `64MiB`")),
-    }
-}
-
 fn show_bytes(bytes: u64) -> String {
-    show_unit(bytes, &BYTE_UNITS)
+    std::cmp::min_by_key(show_unit(bytes, &BYTE_UNITS), show_unit(bytes, &DECIMAL_UNITS), String::len)
 }
 
 fn show_millis(millis: u64) -> String {
@@ -201,7 +191,8 @@ mod tests {
     #[test]
     fn values_round_trip_through_display() {
         let bytes = Kind::Bytes { min: 0, max: u64::MAX };
-        let cases = [(SPAN, "90s"), (SPAN, "5m"), (bytes, "17MiB"), (bytes, "1GiB"), (bytes, "0")];
+        let cases =
+            [(SPAN, "90s"), (SPAN, "5m"), (bytes, "17MiB"), (bytes, "1GiB"), (bytes, "64MB"), (bytes, "0")];
         for (kind, text) in cases {
             assert_eq!(Value::parse(kind, text).map(|value| value.to_string()), Ok(text.to_owned()));
         }

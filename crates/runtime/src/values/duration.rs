@@ -10,7 +10,7 @@ const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
 const MALFORMED: &str = "is not a number with a unit, like `5s`";
-const TOO_LARGE: &str = "is too large";
+pub(super) const TOO_LARGE: &str = "is too large";
 const CALENDAR: &str = "uses months or years, which have no fixed length; use days";
 
 /// Parses a duration. Only zero may lack a unit.
@@ -38,7 +38,7 @@ pub fn parse_or_seconds(text: &str) -> Result<Duration, &'static str> {
     if is_number(text) { scale(text, SECOND).map(Duration::from_millis) } else { parse(text) }
 }
 
-fn is_numeric(letter: char) -> bool {
+pub(super) fn is_numeric(letter: char) -> bool {
     letter.is_ascii_digit() || letter == '.'
 }
 
@@ -47,7 +47,7 @@ fn is_number(text: &str) -> bool {
 }
 
 /// Multiplies a decimal number without floating-point error.
-fn scale(number: &str, unit: u64) -> Result<u64, &'static str> {
+pub(super) fn scale(number: &str, unit: u64) -> Result<u64, &'static str> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if !is_number(number) || fraction.contains('.') {
         return Err(MALFORMED);
