@@ -248,7 +248,8 @@ pub struct NewHub {
     #[schema(minimum = 1, maximum = 9)]
     pub replicas_min: Option<u32>,
     /// Create the hub even if all nodes share one fault domain, or one domain of the level to survive.
-    #[serde(default)]
+    /// Also accepted as `accept_one_domain`.
+    #[serde(default, alias = "accept_one_domain")]
     pub one_domain_is_fine: bool,
     /// Placement constraints. None by default.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -359,8 +359,8 @@ pub struct NewLeasePolicy {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover_paused_for: Option<String>,
     /// Time after which an unresponsive owner site counts as down, from `1s` to `10m`. `0` uses the nodes'
-    /// setting.
-    #[serde(rename = "silence_max", skip_serializing_if = "Option::is_none")]
+    /// setting. Also accepted as `failover_timeout`.
+    #[serde(rename = "silence_max", alias = "failover_timeout", skip_serializing_if = "Option::is_none")]
     pub failure_timeout: Option<String>,
     /// Placement by activity name: `owner`, `prefer-owner`, `every-site` or `site=NAME`. `*` matches all
     /// other names. Omitted names are unchanged.
@@ -371,8 +371,8 @@ pub struct NewLeasePolicy {
     /// Revoke that permission from these workers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revoke: Option<HubWorkerGrant>,
-    /// Automatic failback policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// Automatic failback policy. Also accepted as `failback`.
+    #[serde(alias = "failback", skip_serializing_if = "Option::is_none")]
     pub fail_back: Option<HubFailBack>,
     /// Prevent this site from owning the hub until it is resumed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -408,18 +408,18 @@ pub struct HubFailBack {
     #[serde(deserialize_with = "required_whole_number")]
     #[schema(minimum = 0, maximum = 604_800)]
     pub stable_seconds: u32,
-    /// Maximum failbacks per day. 0 disables failback.
-    #[serde(deserialize_with = "required_whole_number")]
+    /// Maximum failbacks per day. 0 disables failback. Also accepted as `per_day`.
+    #[serde(alias = "per_day", deserialize_with = "required_whole_number")]
     #[schema(minimum = 0, maximum = 24)]
     pub times_a_day: u32,
     /// Daily window in UTC, such as `22:00-04:00`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<String>,
     /// URL that must answer a POST with 2xx before failback: `https`, or `http` to the node's own machine.
-    /// Setting a new URL requires the operator role for all task hubs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Setting a new URL requires the operator role for all task hubs. Also accepted as `probe_url`.
+    #[serde(default, alias = "probe_url", skip_serializing_if = "Option::is_none")]
     pub ask: Option<String>,
-    /// Whether each failback requires approval.
-    #[serde(default)]
+    /// Whether each failback requires approval. Also accepted as `require_approval`.
+    #[serde(default, alias = "require_approval")]
     pub approved_first: bool,
 }

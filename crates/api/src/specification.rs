@@ -26,8 +26,8 @@ operations! {
 pub struct Specification {
     /// Whether task hubs and nodes can be changed only by applying a plan.
     pub locked: Option<bool>,
-    /// Whether the most dangerous operations require two-person approval.
-    #[serde(rename = "second_person")]
+    /// Whether the most dangerous operations require two-person approval. Also accepted as `two_person_approval`.
+    #[serde(rename = "second_person", alias = "two_person_approval")]
     pub two_person_approval: Option<bool>,
     /// Task hubs by name.
     pub hubs: BTreeMap<String, HubSpec>,
@@ -70,7 +70,18 @@ pub struct HubSpec {
     #[schema(minimum = 1, maximum = 9)]
     pub replicas_min: Option<u32>,
     /// Create the hub even if all nodes share one fault domain, or one domain of the level to survive.
+    /// Also accepted as `accept_one_domain`.
+    #[serde(alias = "accept_one_domain")]
     pub one_domain_is_fine: bool,
+    /// The only app whose workers receive work, or empty for any app. After creation, only a handover changes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub app: Option<String>,
+    /// Largest work item for workers whose own limit is unknown, from `1MiB` to `256MiB`. Empty removes the limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_work_item: Option<String>,
+    /// Limits by activity name. Omitted activities are unchanged.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub activities: BTreeMap<String, ActivitySpec>,
     /// Replaces all placement constraints.
     pub placement: Option<HubPlacement>,
     /// Lease policy.
@@ -89,6 +100,20 @@ pub struct HubSpec {
     /// What happens to an instance whose code does not match its history. A new hub defaults to `hold`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_nondeterminism: Option<OnNondeterminism>,
+}
+
+/// Replaces all limits of an activity.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ActivitySpec {
+    /// Maximum number running at once.
+    #[serde(default, deserialize_with = "whole_number")]
+    #[schema(minimum = 1, maximum = 1000000)]
+    pub max_concurrent: Option<u32>,
+    /// Maximum starts per `s`, `m`, `h` or `d`, such as `10/s`.
+    pub rate: Option<String>,
+    /// Timeout of one delivery, such as `5m`. At most 7 days.
+    pub timeout: Option<String>,
 }
 
 /// The desired recovery policy. Omitted fields are unchanged.
@@ -117,15 +142,16 @@ pub struct LeaseSpec {
     /// Placement by activity name: `owner`, `prefer-owner`, `every-site` or `site=NAME`. `*` matches all
     /// other names.
     pub activities: BTreeMap<String, String>,
-    /// Automatic failback policy.
+    /// Automatic failback policy. Also accepted as `failback`.
+    #[serde(alias = "failback")]
     pub fail_back: Option<HubFailBack>,
     /// Replaces the list of sites that cannot own the hub.
     pub drained: Option<Vec<String>>,
     /// Pause automatic failover until this time (RFC 3339, at most 30 days ahead). Empty ends the pause.
     pub failover_paused_until: Option<String>,
     /// Time after which an unresponsive owner site counts as down, from `1s` to `10m`. `0` uses the nodes'
-    /// setting.
-    #[serde(rename = "silence_max")]
+    /// setting. Also accepted as `failover_timeout`.
+    #[serde(rename = "silence_max", alias = "failover_timeout", alias = "failure_timeout")]
     pub failure_timeout: Option<String>,
     /// Replaces the list of workers allowed to run activities outside the owner site.
     pub grants: Option<Vec<HubWorkerGrant>>,

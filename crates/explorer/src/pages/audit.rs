@@ -73,7 +73,7 @@ pub(crate) async fn approvals(ctx: &Context<'_>) -> Result<Page> {
         section.card {
             @if list.approvals.is_empty() {
                 (view::empty("Nothing awaits approval",
-                    "With `second_person = true` in the cluster specification, irreversible operations wait here."))
+                    "With `two_person_approval = true` in the cluster specification, irreversible operations wait here."))
             } @else {
                 (view::table(
                     &["#", "Requester", "Operation", "Target", "Details", "Expires", "Approval"],

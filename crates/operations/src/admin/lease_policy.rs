@@ -23,7 +23,7 @@ pub const PAUSE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 const STABLE_SECONDS_MAX: u32 = 7 * 24 * 60 * 60;
 const TIMES_MAX: u32 = 24;
 /// Matches the limit of the setting `lease.failover_timeout`.
-const SILENCE_MAX: Duration = Duration::from_secs(600);
+const FAILOVER_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
 pub(super) fn to_grant(HubWorkerGrant { site, app }: HubWorkerGrant) -> WorkerGrant {
     WorkerGrant { site, app }
@@ -37,7 +37,7 @@ pub fn merge_policy(
 ) -> Result<LeasePolicy, AdminError> {
     let pause = |text: String| parse_span("failover_paused_for", &text, PAUSE_MAX);
     let pause = new.failover_paused_for.map(pause).transpose()?;
-    let failure_timeout = |text: String| parse_span("silence_max", &text, SILENCE_MAX);
+    let failure_timeout = |text: String| parse_span("failover_timeout", &text, FAILOVER_TIMEOUT_MAX);
     let failure_timeout = new.failure_timeout.map(failure_timeout).transpose()?;
     let ownership = new.ownership.map(|ownership| match ownership {
         HubOwnership::OneSite => Ownership::OneSite.into(),
@@ -191,14 +191,14 @@ fn read_fail_back(of: HubFailBack) -> Result<FailBack, AdminError> {
     let invalid = AdminError::InvalidRequest;
     if of.stable_seconds > STABLE_SECONDS_MAX || of.times_a_day > TIMES_MAX {
         return Err(invalid(
-            "`fail_back` allows at most 604800 `stable_seconds` (7 days) and 24 `times_a_day`".to_owned(),
+            "a failback can wait at most 7 days, and happen at most 24 times per day".to_owned(),
         ));
     }
     let unreadable = || invalid("`window` must be a daily time range, such as 22:00-04:00".to_owned());
     let window = of.window.map(|text| read_window(&text).ok_or_else(unreadable)).transpose()?;
     let ask = of.ask.unwrap_or_default();
     if !ask.is_empty() {
-        parse_receiver(&ask).map_err(|why| invalid(format!("`ask` {why}")))?;
+        parse_receiver(&ask).map_err(|why| invalid(format!("`probe_url` {why}")))?;
     }
     Ok(FailBack {
         stable_seconds: of.stable_seconds,

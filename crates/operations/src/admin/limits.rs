@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::catalog::{ActivityLimit, HubView, IdReuse, LIMITED_ACTIVITIES_MAX, Rate, SetLimits};
+use engine::catalog::{ActivityLimit, HubLimits, HubView, IdReuse, LIMITED_ACTIVITIES_MAX, Rate, SetLimits};
 use engine::limits::NAME_BYTES_MAX;
 use partition::dispatch::parse_item_bytes;
 use runtime::config::Value;
@@ -22,6 +22,60 @@ fn invalid<T>(detail: impl Into<String>) -> Result<T, AdminError> {
 
 /// The catalog command for a change.
 pub fn parse_change(hub: &HubView, change: &api::LimitChange) -> Result<SetLimits, AdminError> {
+    apply_change(&hub.name, &mut hub.limits.clone(), change)
+}
+
+/// The commands that bring a hub's work item and activity limits to a specification, each with its description.
+pub(super) fn plan(
+    hub: &str,
+    mut limits: HubLimits,
+    wanted: &api::HubSpec,
+) -> Result<Vec<(String, SetLimits)>, AdminError> {
+    let cleared = || api::LimitChange { clear: true, ..api::LimitChange::default() };
+    let size = wanted.max_work_item.iter().map(|size| {
+        let max_work_item = Some(size.clone()).filter(|it| !it.is_empty() && !api::is_keyword(it, "none"));
+        ("work items".to_owned(), api::LimitChange { max_work_item, ..cleared() })
+    });
+    let activities = wanted.activities.clone().into_iter().map(|(name, spec)| {
+        let api::ActivitySpec { max_concurrent, rate, timeout } = spec;
+        (
+            format!("activity {name}"),
+            api::LimitChange { activity: Some(name), max_concurrent, rate, timeout, ..cleared() },
+        )
+    });
+    let mut changes = Vec::from_iter(size.chain(activities));
+    // Removals go first, because the number of limited activities is bounded.
+    changes.sort_by_key(|(_, change)| describe_change(change).is_some());
+    let mut commands = Vec::new();
+    for (subject, change) in changes {
+        let version = limits.version;
+        let command = apply_change(hub, &mut limits, &change)
+            .or_else(|why| invalid(format!("task hub {hub}, {subject}: {why}")))?;
+        if limits.version != version {
+            commands.push((
+                format!("{subject}: {}", describe_change(&change).as_deref().unwrap_or("no limits")),
+                command,
+            ));
+        }
+    }
+    Ok(commands)
+}
+
+fn describe_change(change: &api::LimitChange) -> Option<String> {
+    let parts = [
+        change.max_work_item.as_ref().map(|it| format!("max_work_item={it}")),
+        change.max_concurrent.map(|it| format!("max_concurrent={it}")),
+        change.rate.as_ref().map(|it| format!("rate={it}")),
+        change.timeout.as_ref().map(|it| format!("timeout={it}")),
+    ];
+    parts.into_iter().flatten().reduce(|all, part| format!("{all} {part}"))
+}
+
+fn apply_change(
+    hub: &str,
+    limits: &mut HubLimits,
+    change: &api::LimitChange,
+) -> Result<SetLimits, AdminError> {
     let limit = ActivityLimit {
         name: String::new(),
         max_concurrent: change.max_concurrent,
@@ -45,15 +99,18 @@ pub fn parse_change(hub: &HubView, change: &api::LimitChange) -> Result<SetLimit
         change.max_work_item.as_deref().map(|text| parse_item_bytes("max_work_item", text).or_else(invalid));
     let id_reuse = change.id_reuse_policy.map(id_reuse_of);
     let command = SetLimits {
-        hub: hub.name.clone(),
+        hub: hub.to_owned(),
         activity,
         item_bytes_max: size.transpose()?,
         clear: change.clear,
         id_reuse: id_reuse.map(i32::from),
         holds: change.on_nondeterminism.map(api::OnNondeterminism::holds),
     };
-    match hub.limits.after(&command) {
-        Some(_) => Ok(command),
+    match limits.after(&command) {
+        Some(after) => {
+            *limits = after;
+            Ok(command)
+        }
         None => invalid(format!(
             "a task hub can limit {LIMITED_ACTIVITIES_MAX} activities; clear another one first"
         )),

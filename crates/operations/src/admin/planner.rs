@@ -75,6 +75,7 @@ pub async fn plan<C: PlanContext>(
         steps.extend(plan_hub(context, &mut after, (name, hub)).await?);
         steps.extend(plan_id_reuse(layout, name, hub));
         steps.extend(plan_holding(layout, name, hub));
+        steps.extend(plan_limits(layout, name, hub)?);
     }
     of_nodes.extend(states.into_iter().filter_map(|(node, state)| plan_state(&after, node, state)));
     steps.extend(of_nodes);
@@ -105,8 +106,9 @@ async fn plan_hub<C: PlanContext>(
     let Some(known) = known else { return Ok(vec![create(context, layout, (name, wanted)).await?]) };
     check_immutable(known, wanted)?;
     let mut steps = Vec::new();
-    if !exists || wanted.lease.is_some() {
+    if !exists || wanted.lease.is_some() || wanted.app.is_some() {
         let mut status = context.lease_status(name.clone()).await?;
+        check_owner_app(name, &status.lease, wanted)?;
         steps.extend((!exists).then(|| undelete(name, &mut status)));
         if let Some(wanted) = &wanted.lease {
             steps.extend(plan_lease(context.now(), layout, (name, &status.lease), wanted)?);
@@ -132,6 +134,28 @@ fn undelete(name: &str, status: &mut LeaseStatus) -> Step {
     }
     let undelete = Command::UndeleteHub(UndeleteHub { name: name.to_owned(), drained });
     step(("undelete-hub", name), detail, None, undelete)
+}
+
+/// A change of app fences the current workers in several stages, so it cannot be a step of an atomic plan.
+fn check_owner_app(name: &str, lease: &Lease, wanted: &HubSpec) -> Result<(), AdminError> {
+    let Some(app) = wanted.app.as_ref().filter(|app| **app != lease.app) else { return Ok(()) };
+    Err(AdminError::InvalidRequest(format!(
+        "the app of task hub {name} is {:?}; to change it, first run `outlast lease handover {name} --app {}`",
+        lease.app,
+        api::shell_word(app)
+    )))
+}
+
+fn plan_limits(layout: &Layout, name: &str, wanted: &HubSpec) -> Result<Vec<Step>, AdminError> {
+    if wanted.deleted {
+        return Ok(Vec::new());
+    }
+    let before =
+        layout.hubs.iter().find(|it| it.name == name).map(|it| it.limits.clone()).unwrap_or_default();
+    let changes = super::limits::plan(name, before, wanted)?.into_iter();
+    Ok(changes
+        .map(|(detail, set)| step(("set-limits", name), detail, None, Command::SetLimits(set)))
+        .collect())
 }
 
 fn plan_id_reuse(layout: &Layout, name: &str, wanted: &HubSpec) -> Option<Step> {
@@ -195,7 +219,10 @@ async fn create<C: PlanContext>(
     placement::check_new_hub_replicas(&new)?;
     let mut hub = context.new_hub(new, layout.clone()).await?;
     layout.planned.extend(hub.placements.iter().cloned());
+    hub.app = wanted.app.clone().unwrap_or_default();
+    lease_policy::check_app(&hub.app)?;
     let mut detail = format!("{} partitions", hub.partitions);
+    detail.extend((!hub.app.is_empty()).then(|| format!(", app {}", hub.app)));
     detail.extend((hub.mode() == Mode::Speculative).then(|| ", speculative".to_owned()));
     detail.extend(hub.volatile.then(|| ", volatile".to_owned()));
     detail.extend(wanted.on_nondeterminism.map(|policy| format!(", {policy} on non-determinism")));
@@ -310,7 +337,20 @@ fn describe_lease(wanted: &LeaseSpec) -> String {
         all.as_object().into_iter().flatten().filter(|(_, value)| {
             !value.is_null() && value.as_object().is_none_or(|object| !object.is_empty())
         });
-    specified.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+    let parts = specified.map(|(name, value)| match (name.as_str(), &wanted.fail_back) {
+        ("silence_max", _) => format!("failover_timeout={value}"),
+        ("fail_back", Some(policy)) => describe_failback(policy),
+        _ => format!("{name}={value}"),
+    });
+    parts.collect::<Vec<_>>().join(" ")
+}
+
+fn describe_failback(policy: &api::HubFailBack) -> String {
+    let mut text = format!("after={}s per_day={}", policy.stable_seconds, policy.times_a_day);
+    text.extend(policy.window.iter().map(|window| format!(" window={window}")));
+    text.extend(policy.ask.iter().map(|url| format!(" probe_url={url}")));
+    text.extend(policy.approved_first.then_some(" require_approval=true"));
+    format!("failback=({text})")
 }
 
 fn plan_capacity(node: &NodeView, capacity: Option<u32>, reserve: u32) -> Option<Step> {
@@ -364,7 +404,7 @@ fn plan_settings(cluster_settings: &ClusterSettings, wanted: &Specification) -> 
     let dangers: Vec<&str> = dangers.into_iter().filter(|(is, _)| *is).map(|(_, danger)| danger).collect();
     let danger = (!dangers.is_empty()).then(|| dangers.join("; "));
     let lock = if is_locked { Lock::Locked } else { Lock::Open };
-    let detail = format!("locked={is_locked} second_person={needs_approval}");
+    let detail = format!("locked={is_locked} two_person_approval={needs_approval}");
     let set = Command::SetClusterSettings(SetClusterSettings { lock: lock.into(), needs_approval });
     Some(step(("set-charter", "cluster"), detail, danger, set))
 }
