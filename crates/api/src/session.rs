@@ -1,7 +1,7 @@
 //! The caller's identity, and the task hubs that it can read.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::Credential;
 use crate::client::operations;
@@ -9,6 +9,8 @@ use crate::client::operations;
 operations! {
     /// Returns the caller's credential and task hubs.
     fn show_session() -> Session = GET "/api/v1/session";
+    /// Resolves the letter case of a task hub name.
+    fn resolve_hub_name() -> HubName = GET "/api/v1/session/hub", query: HubNameQuery;
 }
 
 /// The caller, as the responding node knows it.
@@ -27,4 +29,22 @@ pub struct Session {
     pub version: String,
     /// False if the node can only read its local replicas, for example because it cannot reach a quorum.
     pub serving: bool,
+}
+
+/// The name to resolve.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct HubNameQuery {
+    /// A task hub name in any letter case.
+    pub name: String,
+}
+
+/// A task hub name as the other routes require it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct HubName {
+    /// Version of the response format.
+    pub schema: u32,
+    /// The name of the only matching hub, or else the given name.
+    pub name: String,
 }

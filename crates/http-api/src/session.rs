@@ -1,10 +1,13 @@
-//! The handler that identifies the caller.
+//! Handlers that identify the caller and its task hubs.
 
-use api::{SCHEMA, Session};
+use api::{HubName, HubNameQuery, SCHEMA, Session};
 use axum::Json as JsonBody;
 use axum::extract::State;
+use node::Node;
+use partition::messages::Unavailable;
 use runtime::auth::{Action, Principal, Resource};
 
+use super::extract::Params;
 use super::permits::Need;
 use super::problem::Problem;
 use super::route_table::{Route, declare_routes, route};
@@ -14,6 +17,7 @@ use super::{App, access};
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
         show => Need::Authenticated,
+        resolve_hub_name => Need::Authenticated,
     }
 }
 
@@ -47,4 +51,44 @@ async fn show(State(app): State<App>) -> Result<JsonBody<Session>, Problem> {
     let node = cached.node(node.gateway().me()).map(|node| node.name.clone()).unwrap_or_default();
     let version = outlast_proto::VERSION.to_owned();
     Ok(JsonBody(Session { schema: SCHEMA, credential, hubs, node, version, serving }))
+}
+
+/// Resolves the letter case of a task hub name.
+///
+/// The name is returned unchanged if a hub has exactly that name, if no hub or several match, if the caller has no
+/// role on the match, or if the catalog is unavailable.
+#[route(
+    get, path = "/api/v1/session/hub",
+    tag = "access", operation_id = "resolveHubName",
+    params(HubNameQuery),
+    responses((status = 200, body = HubName))
+)]
+async fn resolve_hub_name(
+    State(app): State<App>,
+    Params(HubNameQuery { name }): Params<HubNameQuery>,
+) -> Result<JsonBody<HubName>, Problem> {
+    let node = app.node()?;
+    let other = if !node.is_one_of_several() {
+        Box::pin(other_spelling(node, &name)).await.ok()
+    } else if node.catalog().cached().hubs.iter().any(|hub| hub.name == name) {
+        None
+    } else {
+        soon(Box::pin(other_spelling(node, &name))).await
+    };
+    let is_visible = |hub: &String| {
+        [Action::Connect, Action::Read, Action::Secure]
+            .into_iter()
+            .any(|it| app.allow(it, Resource::Hub(hub)).is_ok())
+    };
+    Ok(JsonBody(HubName { schema: SCHEMA, name: other.flatten().filter(is_visible).unwrap_or(name) }))
+}
+
+/// Follows the rule for SDK calls, and then also considers deleted hubs.
+async fn other_spelling(node: &Node, name: &str) -> Result<Option<String>, Unavailable> {
+    if let Some(active) = node.respell_hub(name).await? {
+        return Ok(Some(active));
+    }
+    let mut hubs = node.catalog().hubs().await?;
+    hubs.retain(|hub| hub.name.eq_ignore_ascii_case(name));
+    Ok(if let [only] = hubs.as_slice() { Some(only.name.clone()) } else { None })
 }

@@ -74,9 +74,9 @@ super::codes! { REQUEST_CODES
         "Store the data elsewhere and send a reference to it."
     }
     Error BODY_INVALID "OL-2021" "request body is invalid" {
-        "The HTTP body is not JSON or has an unknown, missing or mistyped field, or the gRPC body is not exactly one message of the expected type. The error message gives the location."
+        "A command was given an invalid value or file, the HTTP body is not JSON or has an unknown, missing or mistyped field, or the gRPC body is not exactly one message of the expected type. The error message gives the location."
         "Nothing was changed."
-        "Compare the body with the schema at /api/v1/openapi.json or, for gRPC, with the protobuf files."
+        "For a command, see its `--help`. Otherwise compare the body with the schema at /api/v1/openapi.json or, for gRPC, with the protobuf files."
     }
     Error CONTENT_TYPE "OL-2022" "content type or encoding is not supported" {
         "An HTTP body must be sent as `Content-Type: application/json`. It must not be compressed. A gRPC call must be a POST with `application/grpc`, and may use only gzip or deflate compression."
@@ -84,9 +84,9 @@ super::codes! { REQUEST_CODES
         "Set the header; with curl: `-H 'Content-Type: application/json'`. For gRPC, check the port and the channel's compression."
     }
     Error PARAMETER_INVALID "OL-2023" "parameter is invalid" {
-        "A query parameter or header is unknown, malformed or out of range. The message names it."
+        "A command-line argument, query parameter or header is unknown, malformed or out of range. The message names it."
         "Nothing was changed."
-        "Correct the parameter. /api/v1/openapi.json describes all parameters."
+        "Correct the value. For a command, see its `--help`; for an HTTP request, see /api/v1/openapi.json."
     }
     Error ROUTE_NOT_FOUND "OL-2024" "HTTP route not found" {
         "The HTTP API has no resource at the requested path."
@@ -371,7 +371,7 @@ super::codes! { REQUEST_CODES
     Error EVENT_DROPPED "OL-2161" "event was dropped because the instance has ended" {
         "The instance is completed or terminated, or has failed and cannot keep events for a rewind."
         "The event was not stored. SDK calls still succeed, and the HTTP API returns `changed: false`."
-        "Check it with `outlast instance show ID`. Restart, rewind or reset it, then raise the event again."
+        "Check the id, and see how the instance ended with `outlast instance show ID`. Only a pending, running or suspended instance can react to an event."
     }
     Error RESET_LOSES_EVENTS "OL-2162" "reset may lose external events of sub-orchestrations" {
         "A sub-orchestration that would start again was purged or replaced, has continued as new, or exceeds the limits of a reset. Any events that it received cannot be delivered again."
