@@ -1,5 +1,7 @@
 //! Handlers that identify the caller and its task hubs.
 
+use std::time::Duration;
+
 use api::{HubName, HubNameQuery, SCHEMA, Session};
 use axum::Json as JsonBody;
 use axum::extract::State;
@@ -13,6 +15,9 @@ use super::problem::Problem;
 use super::route_table::{Route, declare_routes, route};
 use super::status::soon;
 use super::{App, access};
+
+/// Long enough for an election.
+const CATALOG_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -73,7 +78,10 @@ async fn resolve_hub_name(
     } else if node.catalog().cached().hubs.iter().any(|hub| hub.name == name) {
         None
     } else {
-        soon(Box::pin(other_spelling(node, &name))).await
+        tokio::time::timeout(CATALOG_WAIT, Box::pin(other_spelling(node, &name)))
+            .await
+            .ok()
+            .and_then(Result::ok)
     };
     let is_visible = |hub: &String| {
         [Action::Connect, Action::Read, Action::Secure]

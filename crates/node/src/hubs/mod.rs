@@ -307,6 +307,12 @@ impl Node {
         if plan.steps.iter().any(|step| matches!(step.command, Some(catalog::Command::CreateHub(_)))) {
             self.disk_budget.for_a_hub()?;
         }
+        let owners = Vec::from_iter(plan.steps.iter().filter_map(|step| match &step.command {
+            Some(catalog::Command::CreateHub(new)) if !new.app.is_empty() => {
+                Some((new.name.clone(), new.owner.clone().unwrap_or_default(), new.app.clone()))
+            }
+            _ => None,
+        }));
         let reply = self.catalog.propose(catalog::Command::ApplyPlan(plan)).await?;
         if matches!(reply, catalog::Reply::Refused(_)) {
             return Ok(reply);
@@ -316,6 +322,11 @@ impl Node {
         let followed = self.follow_hubs().await;
         // Another hub may have been deleted while this one was opening.
         self.catalog.hub_sync_needed.notify_one();
+        for (name, site, app) in owners {
+            if let Some(hub) = self.open_hub_named(&name) {
+                Box::pin(self.announce_first_owner(&hub, site, app)).await;
+            }
+        }
         followed.map(|()| reply).map_err(after_change)
     }
 
