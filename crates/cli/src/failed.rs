@@ -147,6 +147,23 @@ impl Failed {
         self
     }
 
+    /// Restates advice about an HTTP request in terms of a command and its `flags`.
+    pub(crate) fn for_command(mut self, path: &str, flags: &[String]) -> Self {
+        if !self.next.contains("openapi.json") {
+            return self;
+        }
+        if self.is(&codes::ROUTE_NOT_FOUND) {
+            return self.next("check --server and that no argument is empty; `outlast status` shows whether the server is older than this command");
+        }
+        let field = self.happened.split([' ', ':']).next().unwrap_or_default();
+        let (flag, rest) = (field.trim_matches('`').replace('_', "-"), &self.happened[field.len()..]);
+        let is_field = field.contains(['_', '`']) || rest.starts_with(':') || rest.starts_with(" must");
+        if is_field && flags.contains(&flag) {
+            self.happened = format!("--{flag}{rest}");
+        }
+        self.next(format!("correct this and run the command again; see `outlast {path} --help`"))
+    }
+
     /// What went wrong, in one line.
     pub fn happened(&self) -> &str {
         &self.happened

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 
 use runtime::config::Loaded;
 
-use crate::args::{Cli, Global};
+use crate::args::{Global, Invocation};
 use crate::failed::{Exit, Failed};
 
 /// Runs a server for `serve` and `dev`. The binary supplies it, so that this crate compiles beside the listeners.
@@ -26,8 +26,8 @@ pub type RunNode = fn(Loaded, &Global) -> Result<Exit, Failed>;
 
 /// Parses the arguments of the process and executes the command.
 pub fn main(run_node: RunNode) -> ExitCode {
-    match Cli::read() {
-        Ok(cli) => match commands::run(cli, run_node) {
+    match Invocation::read() {
+        Ok(invocation) => match run(invocation, run_node) {
             Ok(exit) => exit.into(),
             Err(failed) => failed.report(),
         },
@@ -37,4 +37,11 @@ pub fn main(run_node: RunNode) -> ExitCode {
             ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
         }
     }
+}
+
+fn run(invocation: Invocation, run_node: RunNode) -> Result<Exit, Failed> {
+    invocation.notes.iter().for_each(|note| invocation.cli.global.hint(note));
+    let (path, flags) = (invocation.path.clone(), invocation.flags.clone());
+    let cli = commands::hub_names::resolve(invocation)?;
+    commands::run(cli, run_node).map_err(|failed| failed.for_command(&path, &flags))
 }

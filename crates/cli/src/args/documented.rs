@@ -4,10 +4,10 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Parser as _;
+use clap::Command;
 use clap::error::ErrorKind;
 
-use super::Cli;
+use super::Invocation;
 
 /// Collects the pages in a folder, recursively.
 fn pages(folder: &Path, found: &mut Vec<PathBuf>) {
@@ -73,14 +73,15 @@ pub(super) fn words(command: &str) -> Vec<String> {
 
 impl DocumentedCommand<'_> {
     /// The parse error, if any.
-    fn complaint(&self) -> Option<String> {
+    fn complaint(&self, tree: &mut Command) -> Option<String> {
         // The command ends at a comment, a remark after spaces, or the next program.
         let end = [" #", "   ", " |", " >", " &", " --plan $("]
             .iter()
             .filter_map(|mark| self.text.find(mark))
             .min();
         let command = &self.text[..end.unwrap_or(self.text.len())];
-        let error = Cli::try_parse_from(words(command)).err()?;
+        let error =
+            Invocation::parse(tree, words(command).into_iter().map(Into::into).collect(), None).err()?;
         let is_begun = matches!(
             error.kind(),
             ErrorKind::MissingRequiredArgument
@@ -99,11 +100,12 @@ fn every_documented_command_parses() {
     let mut found = vec![root.join("README.md")];
     pages(&root.join("docs"), &mut found);
     let (mut count, mut wrong) = (0, Vec::new());
+    let mut tree = super::help::command();
     for page in found {
         let text = std::fs::read_to_string(&page).expect("a page is text");
         let shown = commands(&text);
         count += shown.len();
-        let problems = shown.iter().filter_map(DocumentedCommand::complaint);
+        let problems = shown.iter().filter_map(|it| it.complaint(&mut tree));
         wrong.extend(problems.map(|problem| format!("{}: {problem}", page.display())));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -2,27 +2,35 @@
 //!
 //! Each command's own arguments are defined with the command. `help` adds grouping and examples.
 
+#[cfg(test)]
+mod documented;
 pub(crate) mod duration;
+mod guess;
 pub(crate) mod help;
+mod hub;
+mod invocation;
 mod keyword;
 #[cfg(test)]
 mod reference;
+mod scan;
+#[cfg(test)]
+mod tests;
 pub(crate) mod text_file;
 pub(crate) mod time;
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use clap::parser::ValueSource;
-use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
+pub(crate) use self::invocation::Invocation;
 pub(crate) use self::keyword::{choice, variant};
 use crate::commands::access::{approval, audit, credential};
 use crate::commands::collections::{dictionary, queue};
 use crate::commands::{
     backup, chaos, cluster, completions, config, debug, demo, dev, doctor, drill, entity, events, explain,
-    fault, health, hub, instance, lease, link, man, node, partition, recovery, schedule, serve, service,
-    status, upgrade,
+    fault, health, instance, lease, link, man, node, partition, recovery, schedule, serve, service, status,
+    upgrade,
 };
 
 /// The release, and the highest cluster version that it supports.
@@ -36,24 +44,12 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
 
 /// Durable orchestrations that outlast machines, racks and regions.
 #[derive(Debug, Parser)]
-#[command(name = "outlast", version = VERSION.as_str(), about)]
+#[command(name = "outlast", version = VERSION.as_str())]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
     #[command(flatten)]
     pub(crate) global: Global,
-}
-
-impl Cli {
-    /// Reads the command line.
-    pub(crate) fn read() -> Result<Self, clap::Error> {
-        let mut command = help::command();
-        let typed = command.try_get_matches_from_mut(std::env::args_os())?;
-        let mut cli = Self::from_arg_matches(&typed)?;
-        cli.global.is_hub_typed = typed.value_source("hub") == Some(ValueSource::CommandLine);
-        time::assumed_zones(&command, &typed).iter().for_each(|note| cli.global.hint(note));
-        Ok(cli)
-    }
 }
 
 /// Flags of every command.
@@ -69,8 +65,8 @@ pub struct Global {
     /// File that contains the bearer token [default: the token in OUTLAST_TOKEN]
     #[arg(long, global = true, env = "OUTLAST_TOKEN_FILE", value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// Task hub
-    #[arg(long, global = true, env = "OUTLAST_HUB", value_name = "NAME", default_value = "default")]
+    /// Task hub, in any letter case. It also stands for a HUB argument
+    #[arg(long, global = true, env = "OUTLAST_HUB", value_name = "HUB", default_value = "default")]
     pub(crate) hub: String,
     /// Whether `--hub` was given explicitly. `OUTLAST_HUB` does not narrow commands that default to all hubs.
     #[arg(skip)]
@@ -93,6 +89,11 @@ pub struct Global {
 }
 
 impl Global {
+    /// Whether a list that covers all hubs by default shows an item of this hub.
+    pub(crate) fn selects(&self, hub: Option<&str>) -> bool {
+        !self.is_hub_typed || hub == Some(self.hub.as_str())
+    }
+
     /// Prints a line on standard error, unless `--quiet` is set.
     pub(crate) fn hint(&self, text: &str) {
         if !self.quiet {
@@ -135,7 +136,7 @@ pub(crate) enum Command {
     Upgrade(upgrade::Upgrade),
     /// Create, configure, restore and delete task hubs
     #[command(subcommand)]
-    Hub(hub::Hub),
+    Hub(crate::commands::hub::Hub),
     /// Start, inspect and control orchestration instances
     #[command(subcommand)]
     Instance(instance::Instance),
@@ -214,25 +215,3 @@ pub(crate) enum Command {
     /// Write man pages
     Man(man::Man),
 }
-
-#[cfg(test)]
-mod tests {
-    use clap::{CommandFactory, Parser as _};
-
-    use super::Cli;
-
-    #[test]
-    fn commands_and_flags_do_not_contradict_each_other() {
-        Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn failback_per_day_must_be_at_least_one() {
-        let words = |times| ["outlast", "lease", "fail-back", "orders", "--after", "60", "--per-day", times];
-        assert!(Cli::try_parse_from(words("1")).is_ok());
-        assert!(Cli::try_parse_from(words("0")).is_err());
-    }
-}
-
-#[cfg(test)]
-mod documented;

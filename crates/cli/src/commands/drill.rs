@@ -91,7 +91,7 @@ pub(crate) struct Run {
     /// Oldest lost write and longest backup lag that pass [default: 5s for quorum-loss, 30s for data-loss and restore, otherwise 0]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     rpo: Option<Duration>,
-    /// The task hub whose partitions, replicas, failover policy and store the scratch hub copies [default: the largest]
+    /// The task hub whose partitions, replicas, failover policy and store the scratch hub copies [default: --hub, or the largest]
     #[arg(long, value_name = "HUB")]
     like: Option<String>,
     /// The node, zone or site to lose [default: one that does not include the --server node]
@@ -199,7 +199,10 @@ impl Run {
         let defaults = Marks::of(kind);
         let is_switchover = kind == DrillKind::Switchover;
         for (option, is_misplaced) in [
-            ("--hub; it uses a scratch hub, which copies the hub that --like names", global.is_hub_typed),
+            (
+                "different hubs in --hub and --like",
+                self.like.is_some() && !global.selects(self.like.as_deref()),
+            ),
             (
                 "--target",
                 self.target.is_some()
@@ -222,10 +225,16 @@ impl Run {
         }
         let mut options = Options::new(kind, Cluster::of(global), self.settle);
         options.cluster.grpc.clone_from(&self.grpc);
+        if global.is_hub_typed {
+            global.hint(&format!(
+                "note: the drill uses a scratch hub with the settings of {:?}, but not its data",
+                global.hub
+            ));
+        }
         Ok(Options {
             standby: second.cluster(global),
             marks: Marks { rto: self.rto.unwrap_or(defaults.rto), rpo: self.rpo.unwrap_or(defaults.rpo) },
-            like: self.like.clone(),
+            like: self.like.clone().or_else(|| global.is_hub_typed.then(|| global.hub.clone())),
             target: self.target.clone(),
             backup_to: self.backup_to.clone(),
             plants_loss: self.plant_loss,

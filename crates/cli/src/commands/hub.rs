@@ -22,11 +22,12 @@ use crate::output::{self, Column, Document, cell, column, wide};
 /// Subcommands of `outlast hub`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Hub {
-    /// List task hubs, including deleted ones
+    /// List task hubs, including deleted ones. The wide table shows their connected workers
     List,
     /// Show a task hub
     Show {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         #[command(flatten)]
         local: Local,
@@ -37,6 +38,7 @@ pub(crate) enum Hub {
     #[command(group = ArgGroup::new("where").required(true).multiple(true).args(PLACES))]
     Place {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         #[command(flatten)]
         domains: Domains,
@@ -50,6 +52,7 @@ pub(crate) enum Hub {
     #[command(group = ArgGroup::new("how").required(true).multiple(true).args(["replicas", "replicas_min", "survive"]))]
     Replicate {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         /// Target number of replicas per partition
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=9))]
@@ -74,6 +77,7 @@ pub(crate) enum Hub {
     /// Delete a task hub. It can be undeleted until it is removed
     Delete {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         #[command(flatten)]
         consent: Consent,
@@ -81,11 +85,13 @@ pub(crate) enum Hub {
     /// Undo the deletion of a task hub
     Undelete {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
     },
     /// Permanently remove a deleted task hub and its data
     Remove {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         /// Task hub name again, as confirmation
         #[arg(long, value_name = "NAME")]
@@ -97,6 +103,7 @@ pub(crate) enum Hub {
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Number of partitions; cannot be changed later [default: the server's setting]
     #[arg(long, value_name = "COUNT")]

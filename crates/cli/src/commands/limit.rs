@@ -12,6 +12,7 @@ use crate::output::{self, Column, cell, column, id_column};
 #[command(group = ArgGroup::new("change").multiple(true).args(["max_concurrent", "rate", "timeout", "clear"]))]
 pub(crate) struct Limit {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Exact name of the activity to limit, in all its versions
     #[arg(long, value_name = "NAME", requires = "change")]

@@ -25,6 +25,7 @@ pub(crate) mod explain;
 pub(crate) mod fault;
 pub(crate) mod health;
 pub(crate) mod hub;
+pub(crate) mod hub_names;
 pub(crate) mod instance;
 pub(crate) mod lease;
 mod limit;

@@ -20,11 +20,13 @@ pub(crate) enum Partition {
     /// List the partitions of a task hub
     List {
         /// Task hub name [default: the value of --hub]
+        #[arg(value_name = "HUB")]
         name: Option<String>,
     },
     /// Show a partition
     Show {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         /// Partition number, from 0 [default: all]
         partition: Option<u32>,
@@ -39,6 +41,7 @@ pub(crate) enum Partition {
     /// Transfer the leadership of a partition, and pin it for ten minutes
     MoveLeader {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         /// Partition number, from 0
         partition: u32,
@@ -49,6 +52,7 @@ pub(crate) enum Partition {
     /// Add a replica of a partition on another node
     AddReplica {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         /// Partition number, from 0
         partition: u32,
@@ -67,6 +71,7 @@ pub(crate) enum Partition {
     /// Discard a replica and rebuild it from the others, on the same node or another
     Rebuild {
         /// Task hub name
+        #[arg(value_name = "HUB")]
         name: String,
         /// Partition number, from 0
         partition: u32,
@@ -85,6 +90,7 @@ pub(crate) enum Partition {
 #[derive(Debug, Args)]
 pub(crate) struct Resolve {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Id or name to locate; it need not exist [default: all partitions]
     id: Option<String>,

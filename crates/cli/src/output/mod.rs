@@ -103,6 +103,20 @@ pub(crate) fn show_list<L, T: Clone>(
         .map(|()| Exit::Done)
 }
 
+/// Like [`show_list`], for items with a `hub` field. `--hub` selects among them.
+pub(crate) fn show_hub_list<L, T: Clone>(
+    list: &Document<L>,
+    name: &str,
+    items: &[T],
+    columns: &[Column<T>],
+    global: &Global,
+) -> Result<Exit, Failed> {
+    let mut rows = Document { value: list.items(name, items), json: list.json.clone() };
+    rows.value.retain(|it| global.selects(it.json["hub"].as_str()));
+    rows.json[name] = rows.value.iter().map(|it| it.json.clone()).collect();
+    show_rows(&rows, columns, global)
+}
+
 /// Prints a list that the CLI assembled with [`Document::list`].
 pub(crate) fn show_rows<T>(
     rows: &Document<Vec<Document<T>>>,

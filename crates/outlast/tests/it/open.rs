@@ -76,8 +76,8 @@ fn new_user_exposes_a_node_by_following_the_guide() {
     assert!(shell(&dir, "", &anonymous).failed_with(3).contains("OL-2070"));
     let in_clear = elsewhere.replace(&format!("https://{open}"), "http://orders.invalid:4443");
     assert!(shell(&dir, "", &in_clear).failed_with(2).contains("the token unencrypted"));
-    let unlimited = "outlast credential create bob --role operator --hub orders";
-    assert!(shell(&dir, &server.http(), unlimited).failed_with(2).contains("--for-hub orders"));
+    let unlimited = "OUTLAST_HUB=orders outlast credential create bob --role operator";
+    assert!(shell(&dir, &server.http(), unlimited).failed_with(2).contains("--hub orders"));
     let without_ca = elsewhere.replace("OUTLAST_CA=ca.pem", "");
     assert!(shell(&dir, "", &without_ca).failed_with(6).contains("--ca FILE"));
 

@@ -66,10 +66,10 @@ fn partly_failed_batch_reports_what_was_done() {
 #[test]
 fn revoking_a_credential_or_rebuilding_a_replica_needs_confirmation() {
     let explained = |command: &str| Program::start(outlast().arg("--explain").args(command.split(' ')));
-    for command in ["credential revoke ann", "partition rebuild orders 0 --on a"] {
+    for command in ["credential revoke ann", "partition rebuild default 0 --on a"] {
         contains(&explained(command).failed_with(REFUSED_FOR_SAFETY), &["--yes"]);
     }
-    explained("partition rebuild orders 0 --on a --dry-run").succeeded();
+    explained("partition rebuild default 0 --on a --dry-run").succeeded();
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub(crate) enum Credential {
         /// Role to grant; repeatable
         #[arg(long = "role", required = true, value_parser = crate::args::variant::<Role>(), value_name = "ROLE")]
         roles: Vec<Role>,
-        /// Restrict the credential to this task hub; repeatable
+        /// Restrict the credential to this task hub, as --hub does; repeatable
         #[arg(long = "for-hub", value_name = "HUB")]
         hubs: Vec<String>,
         /// App that workers with this credential belong to [default: the credential name]
@@ -83,6 +83,8 @@ impl Credential {
                 output::show_list(&list, "credentials", &list.credentials, COLUMNS, global)?;
             }
             Self::Create { name, roles, hubs, app, ttl, certificate } => {
+                let hubs =
+                    if hubs.is_empty() && global.is_hub_typed { vec![global.hub.clone()] } else { hubs };
                 let scope = scope(&hubs, global)?;
                 let ttl = duration::parse_within(&ttl, duration::HOUR..=3_650 * duration::DAY)
                     .map_err(|why| Failed::usage(format!("--ttl must be from 1h to 3650d: {why}")))?;
@@ -113,15 +115,15 @@ impl Credential {
     }
 }
 
-/// Describes the credential's task hubs. Rejects `--hub`, which looks like a restriction but is none.
+/// Describes the credential's task hubs. Rejects `OUTLAST_HUB`, which may or may not be meant as a restriction.
 fn scope(hubs: &[String], global: &Global) -> Result<String, Failed> {
     match hubs {
-        [] if !global.is_hub_typed && global.hub == "default" => Ok("all task hubs".to_owned()),
+        [] if global.hub == "default" => Ok("all task hubs".to_owned()),
         [] => {
             let hub = &global.hub;
-            Err(Failed::usage(format!("--hub {hub} does not restrict a credential to that task hub"))
+            Err(Failed::usage(format!("OUTLAST_HUB={hub} does not restrict a credential to that task hub"))
                 .not_happened("no credential was created")
-                .next(format!("use `--for-hub {hub}`, or omit --hub and OUTLAST_HUB to allow all task hubs")))
+                .next(format!("use `--hub {hub}`, or unset OUTLAST_HUB to allow all task hubs")))
         }
         hubs => Ok(hubs.join(", ")),
     }

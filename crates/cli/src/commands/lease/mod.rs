@@ -26,6 +26,7 @@ pub(crate) enum Lease {
     /// Show the owner and lease policy of a task hub
     Show {
         /// Task hub name [default: the value of --hub]
+        #[arg(id = "task_hub", value_name = "HUB")]
         hub: Option<String>,
         #[command(flatten)]
         local: Local,
@@ -33,6 +34,7 @@ pub(crate) enum Lease {
     /// List the receipts of past ownership changes
     History {
         /// Task hub name [default: the value of --hub]
+        #[arg(id = "task_hub", value_name = "HUB")]
         hub: Option<String>,
         #[command(flatten)]
         local: Local,
@@ -40,6 +42,7 @@ pub(crate) enum Lease {
     /// Hand a task hub over to another site or app
     Handover {
         /// Task hub name
+        #[arg(id = "task_hub", value_name = "HUB")]
         hub: String,
         /// Target site, as in `location.site` [default: the current site]
         #[arg(long, value_name = "SITE", required_unless_present = "app")]
@@ -53,6 +56,7 @@ pub(crate) enum Lease {
     /// Hand a task hub over to the site of the contacted node
     TakeOver {
         /// Task hub name
+        #[arg(id = "task_hub", value_name = "HUB")]
         hub: String,
         #[command(flatten)]
         moving: Moving,
@@ -60,6 +64,7 @@ pub(crate) enum Lease {
     /// Hand a task hub over to any other eligible site
     Release {
         /// Task hub name
+        #[arg(id = "task_hub", value_name = "HUB")]
         hub: String,
         #[command(flatten)]
         moving: Moving,
@@ -68,6 +73,7 @@ pub(crate) enum Lease {
     #[command(alias = "give-up")]
     Abort {
         /// Task hub name
+        #[arg(id = "task_hub", value_name = "HUB")]
         hub: String,
         /// Only check whether a handover is in progress. Exits with 8 if none is
         #[arg(long)]
@@ -76,6 +82,7 @@ pub(crate) enum Lease {
     /// Approve a pending failback to the preferred site
     Approve {
         /// Task hub name
+        #[arg(id = "task_hub", value_name = "HUB")]
         hub: String,
         /// Only check whether a failback is pending. Exits with 8 if none is
         #[arg(long)]

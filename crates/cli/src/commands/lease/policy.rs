@@ -108,6 +108,7 @@ impl From<Switch> for bool {
 #[derive(Debug, Args)]
 pub(crate) struct Target {
     /// Task hub name
+    #[arg(id = "task_hub", value_name = "HUB")]
     hub: String,
     /// Show the result without changing anything
     #[arg(long)]

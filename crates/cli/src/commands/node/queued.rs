@@ -49,7 +49,7 @@ impl Queued {
         let request = match self {
             Self::List => {
                 let list = client.send(api::list_queued()).await?;
-                return output::show_list(&list, "queued", &list.queued, COLUMNS, global);
+                return output::show_hub_list(&list, "queued", &list.queued, COLUMNS, global);
             }
             Self::Resend { number, consent } => {
                 consent.check(&format!("resend write {number}, at the risk of applying it twice"))?;

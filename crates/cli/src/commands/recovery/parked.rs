@@ -22,6 +22,7 @@ const COLUMNS: &[Column<api::ParkedMessage>] = &[
 #[derive(Debug, Args)]
 pub(crate) struct Parked {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Deliver these messages, possibly a second time
     #[arg(long, value_name = "MESSAGE", value_delimiter = ',', conflicts_with = "drop")]

@@ -28,7 +28,7 @@ const COLUMNS: &[Column<api::Recovery>] = &[
 
 pub(super) async fn list(global: &Global) -> Result<Exit, Failed> {
     let list = Client::of(global).send(api::list_recoveries()).await?;
-    output::show_list(&list, "recoveries", &list.recoveries, COLUMNS, global)
+    output::show_hub_list(&list, "recoveries", &list.recoveries, COLUMNS, global)
 }
 
 pub(super) async fn show(id: u32, global: &Global) -> Result<Exit, Failed> {

@@ -22,6 +22,7 @@ const PLANNING_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Every partition of the hub that has no quorum, as `outlast recovery status` lists them
     #[arg(value_name = "PARTITION", required = true, value_delimiter = ',')]

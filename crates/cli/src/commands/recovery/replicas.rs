@@ -16,6 +16,7 @@ use crate::output::{self, Column, Document, cell, column, wide};
 #[derive(Debug, Args)]
 pub(crate) struct Dump {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Partition number, from 0
     partition: u32,
@@ -25,6 +26,7 @@ pub(crate) struct Dump {
 #[derive(Debug, Args)]
 pub(crate) struct Restart {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Partition number, from 0
     partition: u32,

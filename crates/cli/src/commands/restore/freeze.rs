@@ -19,6 +19,7 @@ const STORE_WAIT: Duration = Duration::from_secs(60);
 #[derive(Debug, Args)]
 pub(crate) struct Freeze {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Check for blockers without changing anything
     #[arg(long)]
@@ -53,6 +54,7 @@ impl Freeze {
 #[derive(Debug, Args)]
 pub(crate) struct Thaw {
     /// Task hub name
+    #[arg(value_name = "HUB")]
     name: String,
     /// Do not wait until a restored hub has its minimum number of replicas
     #[arg(long)]

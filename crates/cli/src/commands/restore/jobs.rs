@@ -35,7 +35,7 @@ pub(crate) async fn show(id: Option<u32>, global: &Global) -> Result<Exit, Faile
         return show_in_full(&client.send(api::show_restore(id)).await?, global);
     }
     let list = client.send(api::list_restores()).await?;
-    output::show_list(&list, "restores", &list.restores, COLUMNS, global)
+    output::show_hub_list(&list, "restores", &list.restores, COLUMNS, global)
 }
 
 fn show_in_full(job: &Document<api::Restore>, global: &Global) -> Result<Exit, Failed> {

@@ -121,6 +121,7 @@ impl Service {
                 let list = client.send(api::list_services()).await?;
                 let mut services = list.items("services", &list.services);
                 services.retain(|it| all || it.deleted_at.is_none());
+                services.retain(|it| global.selects(it.current().map(|it| it.hub.as_str())));
                 return output::show_rows(&Document::list("services", services), tables::SERVICES, global);
             }
             Self::Show { name } => client.send(api::show_service(&name)).await?,

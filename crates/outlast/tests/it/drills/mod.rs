@@ -98,7 +98,7 @@ fn a_node_that_has_not_opted_in_refuses_faults_and_bad_input_is_explained() {
         ("drill run node-loss", "needs several nodes", REFUSED),
         ("drill run switchover", "--standby", USAGE),
         ("drill run restore --report out.pdf", ".html or .json", USAGE),
-        ("drill run restore --hub orders", "scratch hub", USAGE),
+        ("drill run restore --hub orders", "there is no task hub", REFUSED),
         ("drill run restore --like orders", "there is no task hub", REFUSED),
         ("drill abort 1", "there is no drill 1", 4),
         ("drill run restore --dry-run", "Pass marks", 0),
