@@ -32,6 +32,13 @@ pub(crate) fn seconds(text: &str) -> Result<u32, String> {
     u32::try_from(parse(text)?.as_millis().div_ceil(1_000)).map_err(|_| format!("`{text}` is too large"))
 }
 
+/// Parses a duration for an API field in whole days.
+pub(crate) fn days(text: &str) -> Result<u32, String> {
+    let (millis, day) = (parse(text)?.as_millis(), u128::from(DAY));
+    let days = u32::try_from(millis / day).ok().filter(|days| *days > 0 && millis % day == 0);
+    days.ok_or_else(|| "use a whole number of days, such as 7d".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -84,10 +84,10 @@ pub(crate) struct List {
     #[arg(long)]
     prefix: Option<String>,
     /// Only entities modified at or after this time, such as 2027-01-05 or "10m ago"
-    #[arg(long, value_name = "TIME")]
+    #[arg(long = "updated-from", alias = "modified-from", value_name = "TIME")]
     modified_from: Option<String>,
     /// Only entities modified before this time, such as 2027-01-05 or "10m ago"
-    #[arg(long, value_name = "TIME")]
+    #[arg(long = "updated-before", alias = "modified-before", value_name = "TIME")]
     modified_before: Option<String>,
     /// Only entities that no worker can run
     #[arg(long)]

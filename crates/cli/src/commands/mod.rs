@@ -9,6 +9,7 @@ mod batch;
 pub(crate) mod chaos;
 pub mod cluster;
 mod cluster_bootstrap;
+mod cluster_file;
 mod cluster_recover;
 pub(crate) mod collections;
 pub(crate) mod completions;

@@ -57,7 +57,7 @@ pub(crate) enum Partition {
         /// Partition number, from 0
         partition: u32,
         /// Id or name of the target node
-        #[arg(long, value_name = "NODE")]
+        #[arg(long = "node", alias = "on", value_name = "NODE")]
         on: String,
         /// Remove the replica on this node once the new one is a voter
         #[arg(long, value_name = "NODE")]
@@ -76,7 +76,7 @@ pub(crate) enum Partition {
         /// Partition number, from 0
         partition: u32,
         /// Id or name of the replica's node
-        #[arg(long, value_name = "NODE")]
+        #[arg(long = "node", alias = "on", value_name = "NODE")]
         on: String,
         /// Check for blockers without changing anything
         #[arg(long)]

@@ -76,17 +76,11 @@ pub(crate) struct Enable {
     #[arg(long, value_name = "URL", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     to: String,
     /// How far back restore points are kept, in whole days [default: unchanged, or 7d]
-    #[arg(long, value_name = "DURATION", value_parser = days)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::days)]
     keep: Option<u32>,
     /// Validate the arguments without contacting the store or changing anything
     #[arg(long)]
     dry_run: bool,
-}
-
-fn days(text: &str) -> Result<u32, String> {
-    let (millis, day) = (duration::parse(text)?.as_millis(), u128::from(duration::DAY));
-    let days = u32::try_from(millis / day).ok().filter(|days| *days > 0 && millis % day == 0);
-    days.ok_or_else(|| "use a whole number of days, such as 7d".to_owned())
 }
 
 impl Enable {
@@ -146,7 +140,7 @@ mod tests {
     #[test]
     fn retention_is_never_rounded() {
         assert_eq!(
-            ["7d", "48h", "36h", "7", "0d"].map(|it| super::days(it).ok()),
+            ["7d", "48h", "36h", "7", "0d"].map(|it| super::duration::days(it).ok()),
             [Some(7), Some(2), None, None, None]
         );
     }

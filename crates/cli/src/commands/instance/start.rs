@@ -29,7 +29,7 @@ pub(crate) struct Start {
     #[arg(long, value_name = "JSON")]
     input: Option<String>,
     /// Version of the orchestration
-    #[arg(long, value_name = "VERSION")]
+    #[arg(long = "version", alias = "orchestration-version", value_name = "VERSION")]
     orchestration_version: Option<String>,
     /// Tag to attach; repeatable
     #[arg(long, value_name = "NAME=VALUE")]

@@ -38,8 +38,8 @@ pub(crate) enum Policy {
         duration: String,
     },
     /// Set how long the owner site may be unresponsive, or without workers, before the hub fails over
-    #[command(alias = "silence")]
-    FailureTimeout {
+    #[command(alias = "failure-timeout", alias = "silence")]
+    FailoverTimeout {
         #[command(flatten)]
         target: Target,
         /// Timeout, such as 5s; 0 uses each node's setting
@@ -185,7 +185,7 @@ impl Policy {
             Self::PauseFailover { target, duration } => {
                 (target, Change { failover_paused_for: Some(duration), ..rest })
             }
-            Self::FailureTimeout { target, duration } => {
+            Self::FailoverTimeout { target, duration } => {
                 (target, Change { failure_timeout: Some(duration), ..rest })
             }
             Self::FollowWorkers { target, mode } => {

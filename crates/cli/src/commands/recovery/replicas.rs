@@ -31,7 +31,7 @@ pub(crate) struct Restart {
     /// Partition number, from 0
     partition: u32,
     /// Id or name of the replica's node [default: the contacted node]
-    #[arg(long, value_name = "NODE")]
+    #[arg(long = "node", alias = "on", value_name = "NODE")]
     on: Option<String>,
     /// Check for blockers without changing anything
     #[arg(long)]
