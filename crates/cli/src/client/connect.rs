@@ -62,8 +62,10 @@ pub(super) fn trusted_roots(global: &Global, server: &str) -> Result<RootCertSto
 pub(super) fn read_roots(path: &Path) -> Result<RootCertStore, Failed> {
     let mut roots = RootCertStore::empty();
     let unusable = |why: String| Failed::usage(format!("--ca {}: {why}", path.display()));
-    let all = CertificateDer::pem_file_iter(path).map_err(|error| unusable(error.to_string()))?;
-    for root in all {
+    let bytes = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+    // Comments between certificates may be in any encoding.
+    let pem = runtime::text::decode(&bytes).map_or(bytes, String::into_bytes);
+    for root in CertificateDer::pem_slice_iter(&pem) {
         let added = root.map_err(|error| error.to_string());
         let added = added.and_then(|root| roots.add(root).map_err(|error| error.to_string()));
         added.map_err(unusable)?;

@@ -66,7 +66,7 @@ pub(super) fn ids(arguments: Vec<String>) -> Result<Vec<String>, Failed> {
     if arguments != ["-"] {
         return Ok(arguments);
     }
-    let text = std::io::read_to_string(std::io::stdin())
+    let text = crate::args::text_file::read_stdin()
         .map_err(|error| Failed::usage(format!("cannot read standard input: {error}")))?;
-    Ok(text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect())
+    Ok(text.split(['\r', '\n']).filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }

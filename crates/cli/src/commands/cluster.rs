@@ -290,7 +290,7 @@ impl InstallCa {
     fn run(self, global: &Global) -> Result<Exit, Failed> {
         let data = self.directory.find_to_write()?;
         doctor::check(&data)?;
-        let created = std::fs::read_to_string(&self.file);
+        let created = crate::args::text_file::read(&self.file);
         let created = created.map_err(|error| Failed::local(format!("{}: {error}", self.file.display())))?;
         let key = if self.keep_key { ca_rotation::Key::Kept } else { ca_rotation::Key::Forgotten };
         let Platform { disk, clock, .. } = Platform::real();

@@ -182,9 +182,9 @@ fn refused(place: Option<&Path>, refusal: &Refusal) -> Failed {
 }
 
 fn read<T>(file: &Path, decode: fn(&[u8]) -> Result<T, Refusal>) -> Result<T, Failed> {
-    let bytes = std::fs::read(file)
+    let text = crate::args::text_file::read(file)
         .map_err(|error| Failed::usage(format!("cannot read {}: {error}", file.display())))?;
-    decode(&bytes).map_err(|it| refused(Some(file), &it))
+    decode(text.as_bytes()).map_err(|it| refused(Some(file), &it))
 }
 
 /// Atomically writes a file that only its owner can read. An existing one must be empty or `is_replaceable`.

@@ -93,7 +93,7 @@ pub(super) fn compact(json: &str) -> serde_json::Result<Box<RawValue>> {
 pub(super) fn value(argument: &str) -> Result<Box<RawValue>, Failed> {
     let (text, place) = match argument.strip_prefix('@') {
         Some(file) => (crate::args::text_file::read(file.as_ref()), file),
-        None if argument == "-" => (std::io::read_to_string(std::io::stdin()), "standard input"),
+        None if argument == "-" => (crate::args::text_file::read_stdin(), "standard input"),
         None => (Ok(argument.to_owned()), "the command line"),
     };
     let text = text.map_err(|error| Failed::usage(format!("{place}: {error}")))?;
