@@ -196,6 +196,19 @@ impl Client {
             return Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened)
                 .next("pass its CA with --ca FILE, and use a host name that the certificate contains");
         }
+        if let Some(address) = self.server.strip_prefix("https://") {
+            let happened = if why.contains("corrupt message") {
+                Some(format!("{address} does not use TLS"))
+            } else {
+                (why.contains("handshake eof") || why.contains("reset"))
+                    .then(|| format!("{address} closed the connection during the TLS handshake"))
+            };
+            if let Some(happened) = happened {
+                return Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened).next(format!(
+                    "use --server http://{address} for a port without TLS, or give the port of a TLS listener"
+                ));
+            }
+        }
         Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, format!("cannot connect to {}{why}", self.server))
             .next("start a server with `outlast dev`, or select another with --server URL")
     }

@@ -94,17 +94,30 @@ impl Raise {
         let request = self.queue.apply(api::raise_event(&global.hub, &self.id, &self.event, data.as_deref()));
         let done = batch::write(&Client::of(global), request, |it| it.id.clone(), global).await?;
         if done.applied.as_ref().is_some_and(|it| !it.changed) {
-            let cause = format!("instance {:?} has ended, so event {:?} was dropped", self.id, self.event);
-            return Err(Failed::new(Exit::Failure, &codes::EVENT_DROPPED, cause));
+            return Err(self.dropped(global).await);
         }
         output::show_rows(&Document::list("instances", vec![done]), CHANGED, global)
+    }
+
+    async fn dropped(&self, global: &Global) -> Failed {
+        let status =
+            Client::of(global).send(api::show_instance(&global.hub, &self.id)).await.ok().map(|it| it.status);
+        let ending = status.map(|it| format!(" ({it})")).unwrap_or_default();
+        let cause =
+            format!("instance {:?} has ended{ending}, so event {:?} was dropped", self.id, self.event);
+        let target = format!("{} --hub {}", api::shell_word(&self.id), global.hub);
+        Failed::new(Exit::Failure, &codes::EVENT_DROPPED, cause).next(if status == Some(api::Status::Failed) {
+            format!("see why with `outlast instance show {target}`; after `outlast instance rewind {target}`, raise the event again")
+        } else {
+            format!("check the id, and see how it ended with `outlast instance history {target}`; to handle the event, start a new instance")
+        })
     }
 }
 
 impl Suspension {
     pub(super) async fn suspend(self, global: &Global) -> Result<Exit, Failed> {
-        if self.targets.selection.is_filter() {
-            self.queue.reject_for_filter()?;
+        if self.targets.selection.needs_preview() {
+            self.queue.reject_for_filter(&self.targets.selection)?;
             let request = BulkRequest {
                 action: BulkAction::Suspend,
                 reason: self.targets.reason,
@@ -118,8 +131,8 @@ impl Suspension {
     }
 
     pub(super) async fn resume(self, global: &Global) -> Result<Exit, Failed> {
-        if self.targets.selection.is_filter() {
-            self.queue.reject_for_filter()?;
+        if self.targets.selection.needs_preview() {
+            self.queue.reject_for_filter(&self.targets.selection)?;
             let request =
                 BulkRequest { action: BulkAction::Resume, reason: self.targets.reason, ..Default::default() };
             return self.targets.selection.apply(request, global).await;
@@ -145,7 +158,7 @@ async fn why_stuck(client: &Client, hub: &str, id: &str) -> Option<String> {
 
 impl Restart {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        if self.selection.is_filter() {
+        if self.selection.needs_preview() {
             let request = BulkRequest { action: BulkAction::Restart, ..Default::default() };
             return self.selection.apply(request, global).await;
         }
@@ -159,8 +172,8 @@ impl Restart {
 impl Terminate {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let output = self.result.as_deref().map(value).transpose()?;
-        if self.selection.is_filter() {
-            self.queue.reject_for_filter()?;
+        if self.selection.needs_preview() {
+            self.queue.reject_for_filter(&self.selection)?;
             let request = BulkRequest {
                 action: BulkAction::Terminate,
                 output,
@@ -179,8 +192,8 @@ impl Terminate {
 
 impl Purge {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        if self.selection.is_filter() {
-            self.queue.reject_for_filter()?;
+        if self.selection.needs_preview() {
+            self.queue.reject_for_filter(&self.selection)?;
             let request = BulkRequest {
                 action: BulkAction::Purge,
                 recursive: Some(self.recursive),

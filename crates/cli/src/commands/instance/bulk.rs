@@ -6,6 +6,7 @@ use clap::Args;
 use super::filter::Filter;
 use crate::args::Global;
 use crate::client::Client;
+use crate::commands::batch;
 use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
@@ -28,8 +29,8 @@ pub(super) struct Selection {
     pub(super) ids: Vec<String>,
     #[command(flatten)]
     filter: Filter,
-    /// With a filter, only count the instances that would change
-    #[arg(long, conflicts_with = "ids")]
+    /// Only count the instances that would change
+    #[arg(long)]
     pub(super) dry_run: bool,
     #[command(flatten)]
     pub(super) consent: Consent,
@@ -40,7 +41,15 @@ impl Selection {
         self.ids.is_empty()
     }
 
+    /// Whether [`Self::apply`] handles it, as opposed to one write per id.
+    pub(super) fn needs_preview(&self) -> bool {
+        self.is_filter() || self.dry_run
+    }
+
     pub(super) async fn apply(self, request: BulkRequest, global: &Global) -> Result<Exit, Failed> {
+        if !self.is_filter() {
+            return preview_ids(&batch::ids(self.ids)?, &request, global).await;
+        }
         let query = InstanceQuery { limit: Some(PAGE), ..self.filter.with_fixed_times().into() };
         let preview = preview(query.clone(), &request, global).await?;
         let plan = describe(&request, preview.matched, &global.hub);
@@ -70,6 +79,40 @@ impl Selection {
         let exit = if total.failures.is_empty() { Exit::Done } else { Exit::Failure };
         output::show(&Document::new(total), FIELDS, global).and(Ok(exit))
     }
+}
+
+/// What a dry run found for one id.
+#[derive(Debug, serde::Serialize)]
+struct Previewed {
+    id: String,
+    status: String,
+    would_change: bool,
+}
+
+const PREVIEWED: &[Column<Previewed>] = &[
+    column("ID", |it, _| cell::plain(&it.id)),
+    column("STATUS", |it, _| cell::plain(&it.status)),
+    column("WOULD CHANGE", |it, _| cell::plain(&it.would_change)),
+];
+
+async fn preview_ids(ids: &[String], request: &BulkRequest, global: &Global) -> Result<Exit, Failed> {
+    let (client, mut rows, mut count) = (Client::of(global), Vec::new(), 0);
+    for id in ids {
+        let api::Instance { id, status, waiting_for, .. } =
+            client.send(api::show_instance(&global.hub, id)).await?.value;
+        let is_blocked =
+            waiting_for.is_some_and(|it| matches!(it.kind, api::WaitingKind::Stuck | api::WaitingKind::Held));
+        let would_change = request.action.applies_to(status, is_blocked);
+        count += u64::from(would_change);
+        rows.push(Document::new(Previewed { id, status: status.to_string(), would_change }));
+    }
+    global.hint(&format!("this would {}; nothing was changed", describe(request, count, &global.hub)));
+    if matches!(request.action, BulkAction::Purge | BulkAction::Restart)
+        && rows.iter().any(|it| !it.would_change)
+    {
+        global.hint("the command would stop at the first instance that has not ended");
+    }
+    output::show_rows(&Document::list("instances", rows), PREVIEWED, global)
 }
 
 fn describe(request: &BulkRequest, count: u64, hub: &str) -> String {

@@ -4,6 +4,7 @@
 
 use clap::Args;
 
+use super::bulk::Selection;
 use crate::failed::Failed;
 
 /// Options of commands whose writes can be queued.
@@ -16,8 +17,8 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// A search needs the partition leaders, so an action by filter cannot be queued.
-    pub(super) fn reject_for_filter(self) -> Result<(), Failed> {
-        if self.queue_when_unreachable {
+    pub(super) fn reject_for_filter(self, selection: &Selection) -> Result<(), Failed> {
+        if self.queue_when_unreachable && selection.is_filter() {
             return Err(Failed::usage("--queue-when-unreachable needs instance ids, not a filter").next(
                 "pipe `outlast instance list --local --all -o ids` with the filter into this command",
             ));

@@ -2,7 +2,6 @@
 
 use api::{BulkAction, BulkRequest, Done, RewindQuery, RewindStep};
 use clap::Args;
-use clap::builder::Resettable;
 
 use super::act::Targets;
 use crate::args::Global;
@@ -14,7 +13,7 @@ use crate::output::{self, Column, Document, cell, column};
 /// Arguments of `outlast instance rewind`.
 #[derive(Debug, Args)]
 #[command(mut_arg("dry_run", |arg| {
-    arg.conflicts_with(Resettable::<clap::Id>::Reset).help("Only list what would run again or, with a filter, count the instances")
+    arg.help("Only list what would run again or, with a filter, count the instances")
 }))]
 pub(crate) struct Rewind {
     #[command(flatten)]
