@@ -21,17 +21,16 @@ use crate::failed::Failed;
 
 /// Orders per second.
 const RATE: u32 = 10;
-pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c isolate   h hand over   b restore\n  d destroy a hub   u lose a quorum   q verdict   ? help";
-const MORE_HELP: &[&str] = &[
-    "k   kill the node that leads the most partitions; it stays down until you press b",
+pub(super) const HELP: &str = "  k kill a node   f a fault domain   r a region   c isolate   h hand over\n  b restore   d destroy a hub   u lose a quorum   q verdict   ? help";
+pub(super) const MORE_HELP: &[&str] = &[
+    "k   kill the node that leads the most partitions, until you press b",
     "f   isolate a fault domain and kill its node, as in a power failure",
     "r   isolate the region that owns the hub, and kill its nodes and its worker",
     "c   isolate a fault domain from the network and leave its node running",
     "h   hand the hub over to the next region, whose worker continues the orders",
-    "b   heal the network and restart all nodes; the hub returns to a region that lost it",
-    "    the cluster tolerates failures in one region at a time: each partition has a replica in every region",
+    "b   heal and restart everything; only one region may fail at a time",
     "d   destroy a second task hub, and restore it from its backup",
-    "u   destroy most replicas of a second task hub, and recover it from the last one",
+    "u   destroy most replicas of a second hub, and recover it from the last one",
     "●   up    ◌ starting    ⊘ isolated    ✗ killed",
 ];
 

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::book::Book;
 use super::cluster::State;
+use super::keys::HELP;
 use super::leaders::Leaders;
 use super::places::{Place, delay, regions};
 use super::scene::Scene;
@@ -18,8 +19,12 @@ use super::story::Story;
 use crate::shop::order;
 
 const DRAW_EVERY: Duration = Duration::from_millis(200);
-/// Event log lines on screen.
-const STORY_LINES: usize = 8;
+/// Event log lines on screen, if the terminal is tall enough.
+const STORY_LINES: usize = 16;
+/// Columns and rows of a terminal that does not report its size.
+const DEFAULT_SIZE: (usize, usize) = (80, 24);
+/// Aligns a continuation line with the text after an event's timestamp.
+const INDENT: &str = "           ";
 
 /// A read-only view of the running demo.
 #[derive(Debug)]
@@ -53,9 +58,9 @@ impl Screen {
         let mut height = 0;
         loop {
             let is_last = *stop.borrow();
-            let mut lines = self.picture();
-            if !is_last {
-                lines.extend(super::keys::HELP.lines().map(str::to_owned));
+            let mut lines = self.picture(terminal_size());
+            if is_last {
+                lines.truncate(lines.len().saturating_sub(HELP.lines().count()));
             }
             draw(&lines, height);
             height = lines.len();
@@ -67,20 +72,23 @@ impl Screen {
         }
     }
 
-    fn picture(&self) -> Vec<String> {
-        let mut lines = self.head.clone();
+    /// The frame leaves the last row to the cursor, so that the terminal does not scroll.
+    fn picture(&self, (columns, rows): (usize, usize)) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.head.iter().flat_map(|line| wrap(line, columns)));
         lines.push(String::new());
         lines.push(self.dim(&format!(
-            "  {:<9}{:<10}{:<16}{:<7}{:<7}{:<13}{}",
-            "REGION", "NODES", "HUB", "LEADS", "LAG", "ORDERS DONE", "ONE-WAY LATENCY"
+            "  {:<8}{:<7}{:<17}{:<7}{:<7}{:<8}{}",
+            "REGION", "NODES", "HUB", "LEADS", "LAG", "ORDERS", "ONE-WAY LATENCY"
         )));
         lines.extend((0..regions(self.places.len()).len()).map(|region| self.region(region)));
-        lines.extend([String::new(), self.counts(), String::new()]);
-        let mut event_log = self.story.last(STORY_LINES);
-        event_log.resize(STORY_LINES, String::new());
-        lines.extend(event_log);
-        lines.push(String::new());
-        lines
+        lines.extend([self.counts(), self.longest_outage()]);
+        let height = rows.saturating_sub(lines.len() + HELP.lines().count() + 1).min(STORY_LINES);
+        let mut events = Vec::from_iter(self.story.last(height).iter().flat_map(|line| wrap(line, columns)));
+        events.drain(..events.len().saturating_sub(height));
+        events.resize(height, String::new());
+        lines.extend(events);
+        lines.extend(HELP.lines().map(|line| self.paint("1", line)));
+        lines.split_off(lines.len().saturating_sub(rows - 1))
     }
 
     fn region(&self, region: usize) -> String {
@@ -103,10 +111,10 @@ impl Screen {
         let far: Vec<String> =
             others.map(|other| format!("{} {} ms", names[other], delay(region, other).as_millis())).collect();
         // Marks may contain colour codes, which have no width.
-        let padding = " ".repeat(10_usize.saturating_sub(2 * nodes.len() - 1));
+        let padding = " ".repeat(7_usize.saturating_sub(2 * nodes.len() - 1));
         let far = self.dim(&far.join(", "));
         format!(
-            "  {:<9}{}{padding}{role:<16}{leads:<7}{lag:<7}{done:<13}{far}",
+            "  {:<8}{}{padding}{role:<17}{leads:<7}{lag:<7}{done:<8}{far}",
             names[region],
             marks.join(" ")
         )
@@ -122,9 +130,13 @@ impl Screen {
         };
         let (lost, twice) = (bad(lost, "lost"), bad(twice, "charged twice"));
         let finished = self.paint("1", &format!("{finished} orders finished"));
+        format!("  {finished} · {under_way} in flight · {lost} · {twice}")
+    }
+
+    fn longest_outage(&self) -> String {
         let longest = self.book.read(|page| page.outages.iter().map(|outage| outage.longest).max());
-        let outage = longest.map(|longest| format!(" · longest outage {:.2} s", longest.as_secs_f64()));
-        format!("  {finished} · {under_way} in flight · {lost} · {twice}{}", outage.unwrap_or_default())
+        let outage = longest.map(|longest| format!("  longest outage {:.2} s", longest.as_secs_f64()));
+        outage.unwrap_or_default()
     }
 
     fn mark(&self, state: State) -> String {
@@ -145,6 +157,25 @@ impl Screen {
     }
 }
 
+fn terminal_size() -> (usize, usize) {
+    let size =
+        rustix::termios::tcgetwinsize(std::io::stderr()).ok().filter(|it| it.ws_col > 0 && it.ws_row > 0);
+    size.map_or(DEFAULT_SIZE, |it| (it.ws_col.into(), it.ws_row.into()))
+}
+
+/// Breaks a line without colour codes at spaces.
+fn wrap(line: &str, columns: usize) -> Vec<String> {
+    let (mut lines, mut current) = (Vec::new(), String::new());
+    for word in line.split_inclusive(' ') {
+        if current.chars().count() + word.trim_end().chars().count() > columns && !current.trim().is_empty() {
+            lines.push(std::mem::replace(&mut current, INDENT.to_owned()).trim_end().to_owned());
+        }
+        current += word;
+    }
+    lines.push(current);
+    lines
+}
+
 /// The sum of these nodes' values, or `-` if they are unknown.
 fn together<T: Copy + Sum + ToString>(values: &[T], nodes: &[usize]) -> String {
     let sum: Option<T> = nodes.iter().map(|node| values.get(*node).copied()).sum();
@@ -159,17 +190,13 @@ fn head(scene: &Scene, dir: &Path) -> Vec<String> {
     };
     let grpc: Vec<String> = scene.endpoints.grpc.iter().map(ToString::to_string).collect();
     let mut lines = vec![
-        format!("outlast {} demo · {what} · data in {}", env!("CARGO_PKG_VERSION"), dir.display()),
-        String::new(),
-        format!("  SDKs   {}, hub \"default\", served by any live node", grpc.join(" and ")),
+        format!("outlast {} demo · {what} · {}", env!("CARGO_PKG_VERSION"), dir.display()),
+        format!("  SDKs   {}, hub \"default\", on any live node", grpc.join(" and ")),
         format!("  UI     http://{}/ui/", scene.endpoints.http),
         format!("  API    http://{}/api/v1/docs", scene.endpoints.http),
     ];
     if scene.endpoints.access().is_some() {
-        lines.push(
-            "  TLS    between nodes and for the demo's own clients; the addresses above need no TLS or token"
-                .to_owned(),
-        );
+        lines.push("  TLS    used inside the demo; the addresses above need no TLS or token".to_owned());
     }
     lines
 }
@@ -185,6 +212,7 @@ fn draw(lines: &[String], height: usize) {
 
 #[cfg(test)]
 mod tests {
+    use super::super::keys::MORE_HELP;
     use super::super::leaders::PollResults;
     use super::super::places::places;
     use super::super::story::Reader;
@@ -213,12 +241,12 @@ mod tests {
             owner: Some(("north".to_owned(), 2)),
         };
         assert_eq!(
-            screen(states, state).picture()[1..5],
+            screen(states, state).picture(DEFAULT_SIZE)[1..5],
             [
-                "  REGION   NODES     HUB             LEADS  LAG    ORDERS DONE  ONE-WAY LATENCY",
-                "  west     ● ✗ ⊘     standby         1      8      0            north 9 ms, east 35 ms",
-                "  north    ◌ ● ●     OWNER, epoch 2  3      0      0            west 9 ms, east 28 ms",
-                "  east     ● ● ●     standby         2      0      0            west 35 ms, north 28 ms",
+                "  REGION  NODES  HUB              LEADS  LAG    ORDERS  ONE-WAY LATENCY",
+                "  west    ● ✗ ⊘  standby          1      8      0       north 9 ms, east 35 ms",
+                "  north   ◌ ● ●  OWNER, epoch 2   3      0      0       west 9 ms, east 28 ms",
+                "  east    ● ● ●  standby          2      0      0       west 35 ms, north 28 ms",
             ]
         );
     }
@@ -243,12 +271,19 @@ mod tests {
     }
 
     #[test]
-    fn long_event_log_shows_its_tail_at_a_fixed_height() {
-        let screen = screen(vec![State::Up], PollResults::default());
-        let height = screen.picture().len();
-        (1..=3 * STORY_LINES).for_each(|line| screen.story.explain(&line.to_string()));
-        let picture = screen.picture();
-        assert_eq!(picture.len(), height);
-        assert_eq!(picture[height - 2].trim(), (3 * STORY_LINES).to_string());
+    fn the_frame_fits_80_by_24_with_long_events_and_with_the_whole_help() {
+        let screen =
+            Screen { head: vec![String::new(); 5], ..screen(vec![State::Up; 9], PollResults::default()) };
+        let frame = || {
+            let lines = screen.picture((80, 24));
+            assert!(lines.len() == 23 && lines.iter().all(|it| it.chars().count() <= 80), "{lines:#?}");
+            lines.join("\n")
+        };
+        assert!(frame().ends_with(HELP));
+        (1..=30).for_each(|number| screen.story.report(&format!("{}end-{number}", "word ".repeat(20))));
+        assert!(frame().contains("end-30"));
+        MORE_HELP.iter().for_each(|line| screen.story.explain(line));
+        assert!(MORE_HELP.iter().all(|line| frame().contains(line)));
+        assert_eq!(screen.picture((20, 5)).len(), 4);
     }
 }

@@ -143,8 +143,7 @@ impl Verdict {
         let (faults, took) = (self.outages.len(), self.took.as_secs_f64());
         let faults = if faults == 1 { "1 fault".to_owned() } else { format!("{faults} faults") };
         text += &format!("  verdict: {word} · {faults} in {took:.1} s\n");
-        text +=
-            "  an activity may run twice, but its result is recorded once: outlast explain AT-LEAST-ONCE\n";
+        text += "  an activity may run twice but is recorded once: outlast explain AT-LEAST-ONCE\n";
         text
     }
 
