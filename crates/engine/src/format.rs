@@ -86,7 +86,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         keys::SWEEP => is::<SweepRow>(value),
         keys::TERMINATION => is::<TerminationRow>(value),
         keys::FINISHED => is::<FinishedRow>(value),
-        keys::LISTED => is::<ListedRow>(value),
+        keys::LISTED | keys::BY_STATE | keys::BY_NAME => is::<ListedRow>(value),
         feed::EVENT => is::<feed::EventRow>(value),
         feed::CURSOR => is::<feed::CursorRow>(value),
         feed::LETTER => is::<feed::DeadLetterRow>(value),

@@ -239,6 +239,7 @@ fn visit_command<E>(
         | Command::RaiseEpoch(_)
         | Command::FireTimers(_)
         | Command::Sweep(_)
+        | Command::BackfillIndex(_)
         | Command::MarkStuck(_)
         | Command::ForceTerminate(_)
         | Command::ConfigureFeed(_)

@@ -127,6 +127,8 @@ pub(super) struct Leader {
     /// Offers were dropped for lack of capacity since that scan began.
     missed: bool,
     pub follow_ups: FollowUps,
+    /// The next page of the index backfill waits for this index to commit: 0 at first, `None` after the last.
+    pub backfill_after: Option<u64>,
     /// When to re-derive background work from the rows, after a refused proposal.
     again_at: Option<Timestamp>,
 }
@@ -146,6 +148,7 @@ impl Leader {
             outstanding: (!mutants::active("outstanding-forgotten")).then(Cursor::default),
             missed: false,
             follow_ups: FollowUps::default(),
+            backfill_after: Some(0),
             again_at: None,
         }
     }
@@ -160,6 +163,13 @@ impl Leader {
     /// Whether the retry of refused proposals is due. Returns `true` once per retry.
     pub(super) fn take_retry_due(&mut self, now: Timestamp) -> bool {
         self.again_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Whether a page of the index backfill may be proposed.
+    pub(super) fn may_backfill(&self, committed: u64) -> bool {
+        self.backfill_after.is_some_and(|index| index <= committed)
+            && self.again_at.is_none()
+            && !self.is_frozen
     }
 
     /// Offers everything again once there is capacity. A scan in progress finishes first, or
@@ -249,7 +259,8 @@ impl Leader {
 
     /// Whether background work is ready for the core's next step.
     pub(super) fn has_more(&self, committed: u64) -> bool {
-        self.outstanding.is_some() || self.follow_ups.is_ready_at(committed)
+        let continues_backfill = self.backfill_after > Some(0) && self.may_backfill(committed);
+        self.outstanding.is_some() || self.follow_ups.is_ready_at(committed) || continues_backfill
     }
 
     /// The earliest deadline of background work.

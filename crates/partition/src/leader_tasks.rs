@@ -6,13 +6,16 @@
 use std::collections::BTreeSet;
 
 use engine::id::PartitionId;
-use engine::partition::command::{Command, FireTimers, ForceTerminate, MessageBody, ReceiveMessages};
-use engine::partition::{maintenance, view};
+use engine::partition::command::{
+    BackfillIndex, Command, FireTimers, ForceTerminate, MessageBody, ReceiveMessages,
+};
+use engine::partition::{maintenance, search, view};
 use engine::time::Timestamp;
 use prost::Message as _;
 
 use super::core::{Halt, Partition};
 use super::leader::AwaitingCommit;
+use super::machine::Machine;
 use super::messages::{Outputs, Perform, Request};
 use super::mutants;
 use crate::dispatch::Owner;
@@ -41,6 +44,7 @@ impl Partition {
         self.send_again(now, outputs)?;
         if has_room {
             self.follow_up(now, outputs)?;
+            self.backfill_index(now, outputs)?;
         }
         self.hand_out_outstanding(outputs)
     }
@@ -100,6 +104,22 @@ impl Partition {
                 let rows = self.committing.proposed() - before;
                 leader.follow_ups.on_proposed(self.applied.index, rows, self.tuning.portion_rows);
             }
+        }
+        Ok(())
+    }
+
+    /// Indexes instances of older cluster versions. One page is in flight, so that requests run between pages.
+    fn backfill_index(&mut self, now: Timestamp, outputs: &mut Outputs) -> Result<(), Halt> {
+        let is_due = self.leader.as_ref().is_some_and(|leader| leader.may_backfill(self.committed.index));
+        if !is_due || self.tuning.agreed.cluster_version() < search::INDEX_SINCE {
+            return Ok(());
+        }
+        let is_needed = self.machine != Machine::Catalog && !self.see(search::is_indexed)?;
+        if is_needed {
+            self.propose(Request::Partition(Command::BackfillIndex(BackfillIndex {})), None, now, outputs)?;
+        }
+        if let Some(leader) = &mut self.leader {
+            leader.backfill_after = is_needed.then_some(self.applied.index);
         }
         Ok(())
     }

@@ -118,7 +118,7 @@ queries! {
     Instance { instance: InstanceId, with_values: bool } -> Option<Box<InstanceView>>;
     /// A page of instances, ordered by id.
     Instances { filter: InstancesFilter, after: Option<InstanceId>, limit: usize } -> InstancesPage;
-    /// The matches of a bounded scan, ordered by id. Without a limit it only counts. Needs cluster version 5.
+    /// One bounded step of a search. Without a limit it only counts. Needs cluster version `search.since()`.
     Search { search: Box<search::Search>, after: Option<InstanceId>, limit: Option<usize> } -> Matches;
     /// A page of an instance's history that skips `after` events. `None` if the instance does not exist.
     History { instance: InstanceId, after: u64, limit: usize } -> Option<HistoryPage>;

@@ -42,7 +42,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 240, 260"
+        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 240, 260, 261"
     )]
     pub command: Option<Command>,
 }
@@ -160,6 +160,9 @@ pub enum Command {
     /// Leader: the next page of a bounded clean-up.
     #[prost(message, tag = "72")]
     Sweep(Sweep),
+    /// Leader: the next page of the index backfill. From cluster version 6 on.
+    #[prost(message, tag = "261")]
+    BackfillIndex(BackfillIndex),
     /// Leader: a work item that no worker can finish.
     #[prost(message, tag = "73")]
     MarkStuck(MarkStuck),
@@ -534,6 +537,10 @@ pub struct Sweep {
     #[prost(string, tag = "1")]
     pub instance: String,
 }
+
+/// Adds a page of older instances to the creation indexes. The partition records where to continue.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct BackfillIndex {}
 
 /// A work item that no connected worker can take, or that failed too often.
 #[derive(Clone, PartialEq, prost::Message)]

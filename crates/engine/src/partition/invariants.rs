@@ -62,6 +62,8 @@ pub enum Violation {
     FinishedListsEnded(String),
     /// The status index has a missing or extra entry.
     ListsMatchStatuses(String),
+    /// A creation index has a missing or extra entry.
+    IndexesMatchInstances(String),
     /// The index of pending terminations has a missing or extra entry.
     TerminationsAreFound(String),
     /// An ended instance has pending events or open tasks, or its history does not record the end.
@@ -112,7 +114,9 @@ pub fn check(rows: &WorkingSet) -> Option<Violation> {
         ticks_never_early,
     ];
     let more = [timers_are_two_rows, outbox_until_acknowledged, finished_lists_ended, terminations_are_found];
-    let more = more.into_iter().chain([lists_match_statuses as fn(&Everything) -> Option<Violation>]);
+    let more = more
+        .into_iter()
+        .chain([lists_match_statuses as fn(&Everything) -> Option<Violation>, indexes_match_instances]);
     let entities = [entities_are_something, mailbox_is_whole, locks_are_found, free_entities_are_taken];
     let payloads = [payloads_are_counted, payloads_are_whole, idle_payloads_are_found];
     let each = [
@@ -293,6 +297,17 @@ fn lists_match_statuses(all: &Everything) -> Option<Violation> {
         all.table_rows(KeyBuilder::table(keys::LISTED)).map(|(key, _)| key.clone()).collect();
     let odd = kept.symmetric_difference(&expected).next();
     unless(odd.is_none(), Violation::ListsMatchStatuses, || format!("{odd:?}"))
+}
+
+fn indexes_match_instances(all: &Everything) -> Option<Violation> {
+    let meta = all.meta();
+    let expected: BTreeSet<Key> =
+        all.instances().filter(|i| meta.indexes(&i.id)).flat_map(|i| i.index_keys()).collect();
+    let rows =
+        [keys::BY_STATE, keys::BY_NAME].into_iter().flat_map(|it| all.table_rows(KeyBuilder::table(it)));
+    let kept: BTreeSet<Key> = rows.map(|(key, _)| key.clone()).collect();
+    let odd = kept.symmetric_difference(&expected).next();
+    unless(odd.is_none(), Violation::IndexesMatchInstances, || format!("{odd:?}"))
 }
 
 fn terminations_are_found(all: &Everything) -> Option<Violation> {

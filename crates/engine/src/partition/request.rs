@@ -102,6 +102,7 @@ impl Command {
             | Self::RaiseEpoch(_)
             | Self::FireTimers(_)
             | Self::Sweep(_)
+            | Self::BackfillIndex(_)
             | Self::MarkStuck(_)
             | Self::ForceTerminate(_)
             | Self::ConfigureFeed(_)

@@ -146,7 +146,7 @@ pub struct InstancesFilter {
 }
 
 /// A page of instances, without payloads.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct InstancesPage {
     /// In id order. May be short, or even empty, although more follow.
     pub instances: Vec<InstanceView>,

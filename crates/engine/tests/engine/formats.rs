@@ -95,6 +95,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::AcknowledgeMessages(_) => "acknowledge_messages",
         Command::RaiseEpoch(_) => "raise_epoch",
         Command::FireTimers(_) => "fire_timers",
+        Command::BackfillIndex(_) => "backfill_index",
         Command::Sweep(_) => "sweep",
         Command::MarkStuck(_) => "mark_stuck",
         Command::ForceTerminate(_) => "force_terminate",
@@ -111,7 +112,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// Files are never edited, so each later addition has its own.
-const ENTRIES: [&str; 13] = [
+const ENTRIES: [&str; 14] = [
     "entries.txt",
     "entries-again.txt",
     "entries-feed.txt",
@@ -125,8 +126,9 @@ const ENTRIES: [&str; 13] = [
     "entries-joined-turns.txt",
     "entries-maintenance.txt",
     "entries-stopped.txt",
+    "entries-index.txt",
 ];
-const ROWS: [&str; 12] = [
+const ROWS: [&str; 13] = [
     "rows.txt",
     "rows-listed.txt",
     "rows-feed.txt",
@@ -139,6 +141,7 @@ const ROWS: [&str; 12] = [
     "rows-collections.txt",
     "rows-maintenance.txt",
     "rows-stopped.txt",
+    "rows-index.txt",
 ];
 
 #[test]

@@ -95,6 +95,8 @@ impl Script {
             "report-backup" => self.apply(feed::report_backup(&words)),
             "maintain" => self.apply(maintenance_words::operation(line).into()),
             "maintenance" => maintenance_words::show(&mut self.machine),
+            "backfill" => self.apply(Command::BackfillIndex(Default::default())),
+            "newest" => crate::search::show_newest(&mut self.machine),
             "complete-all" => self.complete_all(),
             "lead" => self.lead(),
             "follow" => self.follow(),

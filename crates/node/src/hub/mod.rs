@@ -48,6 +48,7 @@ use runtime::observe::codes;
 use runtime::observe::metrics::HubMetrics;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+pub use self::search::NewestPage;
 use super::Member;
 use crate::hub::limits::Addition;
 use crate::hub::request_counts::Counted;

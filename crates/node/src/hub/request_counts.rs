@@ -50,6 +50,7 @@ impl Counted {
             | Command::RaiseEpoch(_)
             | Command::FireTimers(_)
             | Command::Sweep(_)
+            | Command::BackfillIndex(_)
             | Command::MarkStuck(_)
             | Command::ForceTerminate(_)
             | Command::ResendEvents(_)

@@ -2,6 +2,7 @@
 //!
 //! Each page acquires a `peers::bulk` permit, so the caller must not already hold one.
 
+mod newest;
 mod page;
 mod search;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use partition::messages::Unavailable;
 use partition::query;
 use prost::Message as _;
 
+pub use self::newest::newest;
 use self::page::Part;
 pub use self::page::{Item, Page, Place};
 pub use self::search::{count, search};

@@ -76,6 +76,21 @@ pub struct Page<T, Key = <T as Item>::Key> {
 }
 
 impl<T: Item> Page<T> {
+    /// The sorted items that fit. `next` applies if all do.
+    pub(super) fn of(
+        items: impl IntoIterator<Item = (PartitionId, T)>,
+        next: Option<Place<T::Key>>,
+        size: usize,
+    ) -> Self {
+        let mut page = Self { items: Vec::new(), next, size: size.max(1), bytes: 0 };
+        for (partition, item) in items {
+            if !page.add(partition, item) {
+                break;
+            }
+        }
+        page
+    }
+
     /// Reads up to `size` items from `partitions`, which must be sorted. `submit` receives a cursor and a limit. A
     /// partition's error is returned only if the page reaches that partition.
     pub(super) async fn read<Asked: Future<Output = Result<Part<T>, Unavailable>>>(

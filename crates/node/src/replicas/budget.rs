@@ -151,6 +151,7 @@ pub(crate) fn brings_work(command: &Command) -> bool {
         | Command::RaiseEpoch(_)
         | Command::FireTimers(_)
         | Command::Sweep(_)
+        | Command::BackfillIndex(_)
         | Command::MarkStuck(_)
         | Command::ForceTerminate(_)
         | Command::ConfigureFeed(_)

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use engine::id::InstanceId;
 use engine::partition::search::{self, Matches, Search, Store};
-use engine::partition::view;
 use engine::rows::{Found, Key, Range};
 
 use crate::core::{Halt, Partition};
@@ -37,7 +36,7 @@ impl Partition {
         after: Option<&InstanceId>,
         limit: Option<usize>,
     ) -> Result<Matches, Halt> {
-        let counts = self.see(view::counts)?;
-        search::run(&mut Uncached(self), &counts, search, after, limit)
+        let statistics = self.see(search::statistics)?;
+        search::run(&mut Uncached(self), &statistics, search, after, limit)
     }
 }

@@ -13,7 +13,7 @@ use engine::partition::feed::FeedStatus;
 use engine::partition::maintenance::{Cursors, ParkedMessage};
 use engine::partition::purges::PurgeRecord;
 use engine::partition::schedules::ScheduleView;
-use engine::partition::search::Matches;
+use engine::partition::search::{Matches, Position};
 use engine::partition::singletons::Singleton;
 use engine::partition::view::{Child, HistoryPage, Meta};
 use partition::dispatch::WorkerCoverage;
@@ -165,6 +165,26 @@ struct WireMatches {
     count: u64,
     #[prost(message, required, tag = "2")]
     page: WireInstances,
+    #[prost(message, optional, tag = "3")]
+    next_position: Option<Position>,
+    #[prost(bool, tag = "4")]
+    lacks_index: bool,
+}
+
+impl WireMatches {
+    fn of(Matches { count, page, next_position, lacks_index }: &Matches) -> Self {
+        Self {
+            count: *count,
+            page: page.into(),
+            next_position: next_position.clone(),
+            lacks_index: *lacks_index,
+        }
+    }
+
+    fn read(self) -> Read<Matches> {
+        let Self { count, page, next_position, lacks_index } = self;
+        Ok(Matches { count, page: page.read()?, next_position, lacks_index })
+    }
 }
 
 /// A list of nodes, with the cluster settings.
@@ -192,9 +212,7 @@ pub fn answer(answer: &Result<QueryResult, Unavailable>) -> Bytes {
         Ok(QueryResult::Here(..)) => Kind::Unavailable((&Unavailable::NotLeading).into()),
         Ok(QueryResult::Instance(view)) => Kind::Instance(found(view.as_deref())),
         Ok(QueryResult::Instances(page)) => Kind::Instances(page.into()),
-        Ok(QueryResult::Search(Matches { count, page })) => {
-            Kind::Search(WireMatches { count: *count, page: page.into() })
-        }
+        Ok(QueryResult::Search(found)) => Kind::Search(WireMatches::of(found)),
         Ok(QueryResult::History(page)) => Kind::History(found(page.as_ref())),
         Ok(QueryResult::Children(page)) => Kind::Children(List { items: page.clone() }),
         Ok(QueryResult::Finished(page)) => Kind::Finished(list(page)),
@@ -261,7 +279,7 @@ pub fn read_answer(bytes: Bytes) -> Read<Result<QueryResult, Unavailable>> {
             QueryResult::Instance(view.found.map(WireInstance::read).transpose()?.map(Box::new))
         }
         Kind::Instances(page) => QueryResult::Instances(page.read()?),
-        Kind::Search(found) => QueryResult::Search(Matches { count: found.count, page: found.page.read()? }),
+        Kind::Search(found) => QueryResult::Search(found.read()?),
         Kind::History(page) => QueryResult::History(page.found.map(HistoryPage::from)),
         Kind::Children(page) => QueryResult::Children(page.items),
         Kind::Finished(page) => QueryResult::Finished(all(page.items, WireFinished::read)?),

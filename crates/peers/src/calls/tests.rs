@@ -398,6 +398,8 @@ fn answers() -> Vec<QueryResult> {
         members(),
         QueryResult::Credentials(vec![credential()]),
         QueryResult::Search(Matches {
+            next_position: Some(Default::default()),
+            lacks_index: true,
             count: 7,
             page: InstancesPage { instances: Vec::new(), next: Some(instance("z")) },
         }),

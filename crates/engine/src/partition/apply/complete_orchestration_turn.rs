@@ -33,11 +33,11 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
     if let Some(mismatch) = hold::mismatch(state, &instance, command)? {
         return hold::apply(state, instance, command, mismatch);
     }
-    if actions::end_it(&command.actions) {
-        // The status index row is read last and is unused since the start. A late miss would repeat the whole turn.
+    let was_pending = instance.status().shown() == StatusName::Pending;
+    if was_pending || actions::end_it(&command.actions) {
+        // The index rows are read last and are rarely used. A late miss would repeat the whole turn.
         state.want_listed(&instance)?;
     }
-    let was_pending = instance.status().shown() == StatusName::Pending;
     let mut addition = consume(state, &mut instance, command, answered)?;
     if was_pending {
         state.changed(&instance);

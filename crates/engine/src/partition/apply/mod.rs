@@ -94,6 +94,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::Maintain(c) => answer(state, |s| super::maintenance::apply(s, c)),
         Command::FireTimers(_) => fire_timers::apply(state),
         Command::Sweep(c) => sweep::apply(state, c),
+        Command::BackfillIndex(_) => state.backfill_index(),
         Command::MarkStuck(c) => answer(state, |s| mark_stuck::apply(s, c)),
         Command::ForceTerminate(c) => answer(state, |s| terminate::apply_force(s, c)),
         Command::Transact(c) => client(state, call(&c.request), |s| collections::apply::transact(s, c)),

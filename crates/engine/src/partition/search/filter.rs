@@ -1,5 +1,6 @@
 //! The conditions of a search. The types are also their encoding between nodes.
 
+use super::{Cause, INDEX_SINCE, Position, SEARCH_SINCE};
 use crate::partition::StatusName;
 use crate::partition::command::Moment;
 use crate::partition::view::{InstanceView, InstancesFilter, Waiting};
@@ -53,6 +54,7 @@ pub struct Attributes {
 
 /// Selects instances. Statuses are explicit, so the default matches nothing.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Search {
     /// Wire numbers of the statuses that match an instance that is neither stuck nor held.
     #[prost(int32, repeated, tag = "1")]
@@ -72,12 +74,36 @@ pub struct Search {
     /// The remaining conditions.
     #[prost(message, required, tag = "5")]
     pub attributes: Attributes,
-    /// Only instances without a parent. Nodes before [`super::ROOTS_SINCE`] ignore it.
+    /// Only instances without a parent.
     #[prost(bool, tag = "6")]
     pub roots: bool,
+    /// Only instances with this [`Cause::id`].
+    #[prost(fixed64, optional, tag = "7")]
+    pub cause: Option<u64>,
+    /// Each match includes enough of its failure for [`Cause::of`].
+    #[prost(bool, tag = "8")]
+    pub with_failures: bool,
+    /// Lists the matches after this position, newest first, instead of by id.
+    #[prost(message, optional, tag = "9")]
+    pub newest_after: Option<Position>,
 }
 
 impl Search {
+    /// The first cluster version whose nodes all give the right answer.
+    pub fn since(&self) -> u32 {
+        let may_be_escaped = |text: &str| text.contains(|it: char| !it.is_ascii_alphanumeric() && it != ' ');
+        let is_recent = self.roots
+            || self.reads_failures()
+            || self.newest_after.is_some()
+            || self.attributes.custom_status.as_deref().is_some_and(may_be_escaped);
+        if is_recent { INDEX_SINCE } else { SEARCH_SINCE }
+    }
+
+    /// Whether the search needs the failure of each candidate.
+    pub fn reads_failures(&self) -> bool {
+        self.with_failures || self.cause.is_some()
+    }
+
     /// Matches the instances for which `is_wanted(status, is_stuck)` holds. Held instances count as stuck.
     pub fn by_status(is_wanted: impl Fn(StatusName, bool) -> bool) -> Self {
         let select = |all: &[StatusName], is_stuck| -> Vec<i32> {
@@ -106,12 +132,14 @@ impl Search {
         }
     }
 
-    /// Checks all conditions against a view that includes its custom status.
+    /// Checks all conditions against a view that includes its custom status and failure.
     pub fn matches(&self, view: &InstanceView) -> bool {
-        self.matches_row(view) && self.matches_custom_status(view.custom_status.as_deref())
+        self.matches_row(view)
+            && self.matches_custom_status(view.custom_status.as_deref())
+            && self.matches_cause(view)
     }
 
-    /// Checks all conditions except the custom status, which is stored in another row.
+    /// Checks all conditions except the custom status and the cause, which need other rows.
     pub fn matches_row(&self, view: &InstanceView) -> bool {
         let Attributes { id_contains, name, version, tags, custom_status: _, updated } = &self.attributes;
         let statuses = match view.waiting {
@@ -136,11 +164,55 @@ impl Search {
 
     pub(super) fn matches_custom_status(&self, text: Option<&str>) -> bool {
         let wanted = self.attributes.custom_status.as_deref();
-        wanted.is_none_or(|wanted| text.is_some_and(|text| text.contains(wanted)))
+        wanted.is_none_or(|wanted| {
+            text.is_some_and(|text| {
+                text.contains(wanted) || (text.contains('\\') && unescape(text).contains(wanted))
+            })
+        })
     }
+
+    pub(super) fn matches_cause(&self, view: &InstanceView) -> bool {
+        self.cause.is_none_or(|wanted| Cause::of(view).is_some_and(|cause| cause.id() == wanted))
+    }
+}
+
+/// Replaces the escapes in JSON text with the characters that they stand for.
+fn unescape(json: &str) -> String {
+    let (mut units, mut letters) = (Vec::with_capacity(json.len()), json.chars());
+    while let Some(first) = letters.next() {
+        let letter = match (first == '\\').then(|| letters.next()).flatten() {
+            Some('u') => {
+                units.extend(u16::from_str_radix(&letters.by_ref().take(4).collect::<String>(), 16).ok());
+                continue;
+            }
+            Some('b') => '\u{8}',
+            Some('f') => '\u{c}',
+            Some('n') => '\n',
+            Some('r') => '\r',
+            Some('t') => '\t',
+            other => other.unwrap_or(first),
+        };
+        units.extend_from_slice(letter.encode_utf16(&mut [0; 2]));
+    }
+    String::from_utf16_lossy(&units)
 }
 
 /// Compares without splitting `wanted`, because both keys and values may contain `=`.
 fn is_tag(wanted: &str, key: &str, value: &str) -> bool {
     wanted.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.strip_prefix('=') == Some(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_custom_status_matches_as_stored_or_decoded() {
+        let finds = |wanted: &str| {
+            let mut search = Search::default();
+            search.attributes.custom_status = Some(wanted.to_owned());
+            search.matches_custom_status(Some(r#""Pr\u00FCfung \ud83d\ude00 \"a\u002Bb\" \\u00e4""#))
+        };
+        assert_eq!(["Prüfung 😀", r"Pr\u00FC", "\"a+b\"", "ä"].map(finds), [true, true, true, false]);
+    }
 }

@@ -10,6 +10,7 @@ use crate::id::{InstanceId, LogId, Text};
 use crate::partition::command::{CompleteOrchestrationTurn, Moment, Parent};
 use crate::partition::effect::Effect;
 use crate::partition::state::history::HistoryHead;
+use crate::partition::state::index::Class;
 use crate::partition::state::queue::QueueHead;
 use crate::partition::state::status::{Ending, Status, StatusName};
 use crate::partition::state::{State, keys};
@@ -202,6 +203,14 @@ struct Counted {
 }
 
 impl Counted {
+    fn class(self) -> Class {
+        match (self.is_stuck, self.is_held) {
+            (true, _) => Class::Stuck,
+            (false, true) => Class::Held,
+            (false, false) => Class::Status(self.name),
+        }
+    }
+
     fn of(row: &InstanceRow) -> Option<Self> {
         let status = row.status.as_ref()?;
         Some(Self {
@@ -216,6 +225,11 @@ impl Instance {
     pub(crate) fn from_row(id: InstanceId, row: Cached<InstanceRow>) -> Self {
         let counted = Counted::of(&row);
         Self { id, row, counted }
+    }
+
+    /// Its class when it was last stored.
+    pub(super) fn class(&self) -> Option<Class> {
+        self.counted.map(Counted::class)
     }
 
     pub(crate) fn status(&self) -> &Status {
@@ -378,6 +392,7 @@ impl State<'_> {
     fn recount(&mut self, instance: &Instance, after: Option<Counted>) -> Loaded<()> {
         let before = instance.counted;
         self.list(instance, before.map(|it| it.name), after.map(|it| it.name))?;
+        self.reindex(instance, after.map(Counted::class))?;
         let counts = self.meta.counts.get_or_insert_default();
         for (status, step) in [(before, 1_u64.wrapping_neg()), (after, 1)] {
             let Some(status) = status else { continue };

@@ -44,9 +44,11 @@ impl Listed {
 }
 
 impl State<'_> {
-    /// Requests the index row that is deleted when an open instance ends.
+    /// Requests the index rows that may be deleted when an open instance changes its status.
     pub(crate) fn want_listed(&self, instance: &Instance) -> Loaded<()> {
-        self.tx.want([keys::listed(Listed::Open.number(), &instance.id)])
+        let class = instance.class().filter(|_| self.meta.indexes(&instance.id));
+        let by_state = class.map(|class| instance.index_key(class.prefix()));
+        self.tx.want(by_state.into_iter().chain([keys::listed(Listed::Open.number(), &instance.id)]))
     }
 
     /// Moves an instance from the list of one status to that of another.

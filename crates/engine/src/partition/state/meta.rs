@@ -13,6 +13,7 @@ pub(crate) const FENCE_LINEAGE_SHIFT: u32 = 40;
 
 /// The partition's owner, applied position, counters and state digest.
 #[derive(Clone, PartialEq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "fields of a stored row")]
 pub(crate) struct MetaRow {
     /// The partition's number, from its `RaiseEpoch`.
     #[prost(uint32, tag = "1")]
@@ -68,6 +69,12 @@ pub(crate) struct MetaRow {
     /// Purges ever recorded.
     #[prost(uint64, tag = "68")]
     pub(crate) purges: u64,
+    /// During a backfill, the last id that the creation indexes cover.
+    #[prost(string, optional, tag = "69")]
+    pub(crate) indexed_upto: Option<String>,
+    /// The creation indexes cover every id.
+    #[prost(bool, tag = "70")]
+    pub(crate) is_indexed: bool,
 }
 
 /// Instance counts by displayed status.

@@ -10,6 +10,7 @@ pub(crate) mod entities;
 pub(crate) mod finished;
 pub(crate) mod history;
 pub(crate) mod inbox;
+pub(crate) mod index;
 pub(crate) mod instances;
 pub(crate) mod keys;
 pub(crate) mod listed;

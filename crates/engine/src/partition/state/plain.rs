@@ -17,7 +17,11 @@ const FIXED_BYTES: usize = 96;
 
 impl Row for MetaRow {
     fn plain_len(&self) -> Option<usize> {
-        Some(FIXED_BYTES + plain_len([self.owner.as_str(), self.app.as_str()])?)
+        Some(
+            FIXED_BYTES
+                + plain_len([self.owner.as_str(), self.app.as_str()])?
+                + plain_len(self.indexed_upto.as_deref())?,
+        )
     }
 }
 

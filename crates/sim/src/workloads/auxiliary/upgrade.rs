@@ -20,7 +20,9 @@ use crate::violation::{Violation, require};
 
 /// The lowest cluster version that fully understands a command.
 fn since(command: &Command) -> u32 {
-    if matches!(command, Command::CompleteTurns(_)) {
+    if matches!(command, Command::BackfillIndex(_)) {
+        6
+    } else if matches!(command, Command::CompleteTurns(_)) {
         5
     } else if matches!(command, Command::Purge(Purge { only: Some(_), .. })) {
         3

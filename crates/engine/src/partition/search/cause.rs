@@ -1,0 +1,103 @@
+//! Reduces a failure, or the reason for a hold, to what it has in common with others of its kind.
+//!
+//! Nodes exchange the id of a cause, so a change to these rules needs a cluster version.
+
+use crate::event::FailureDetails;
+use crate::id::{fmix64, fnv1a64};
+use crate::partition::StatusName;
+use crate::partition::view::{InstanceView, Waiting};
+
+/// Characters of a message that are read.
+const MESSAGE_CHARS: usize = 1_024;
+/// Characters of a pattern. It is shorter, so that ids of different lengths do not move its end.
+const PATTERN_CHARS: usize = 400;
+/// The number after one of these words tells errors apart.
+const CODE_WORDS: [&str; 5] = ["http", "status", "code", "error", "errno"];
+
+/// Why an instance has failed or cannot run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cause {
+    /// `failed`, `held` or `stuck`.
+    pub state: &'static str,
+    /// The orchestration's name.
+    pub name: String,
+    /// Empty unless it has failed.
+    pub error_type: String,
+    /// The start of the message, with `*` for ids, numbers and addresses.
+    pub pattern: String,
+}
+
+impl Cause {
+    /// `None` unless the instance is failed, held or stuck. The view must include its failure.
+    pub fn of(view: &InstanceView) -> Option<Self> {
+        let (state, error_type, message) = if let Waiting::Held { reason } = &view.waiting {
+            ("held", "", reason.rsplit_once(" [worker ").map_or(reason.as_str(), |it| it.0))
+        } else if let Waiting::Stuck { reason } = &view.waiting {
+            ("stuck", "", reason.as_str())
+        } else if view.status == StatusName::Failed {
+            let failure = view.failure.as_ref();
+            ("failed", failure.map_or("", |it| &it.error_type), failure.map_or("", |it| &it.error_message))
+        } else {
+            return None;
+        };
+        let pattern = pattern(&start(message), view.instance.as_str());
+        Some(Self { state, name: view.name.clone(), error_type: start(error_type), pattern })
+    }
+
+    /// Equal for equal causes.
+    pub fn id(&self) -> u64 {
+        let parts: [&str; 4] = [self.state, &self.name, &self.error_type, &self.pattern];
+        parts.iter().fold(0, |hash, part| fmix64(hash ^ fnv1a64(part.as_bytes())))
+    }
+}
+
+/// The part of a failure that determines its cause.
+pub(super) fn summary(failure: &FailureDetails) -> FailureDetails {
+    FailureDetails::new(&start(&failure.error_type), start(&failure.error_message))
+}
+
+fn start(text: &str) -> String {
+    text.chars().take(MESSAGE_CHARS).collect()
+}
+
+fn pattern(message: &str, id: &str) -> String {
+    let is_word = |it: char| it.is_ascii_alphanumeric() || "-_@".contains(it);
+    let (mut pattern, mut rest, mut follows_code_word) = (String::new(), message, false);
+    while let Some(first) = rest.chars().next() {
+        let is_id = rest.strip_prefix(id).is_some_and(|after| !after.starts_with(is_word));
+        let length = if is_id { id.len() } else { rest.find(|it| !is_word(it)).unwrap_or(rest.len()) };
+        let (word, after) = rest.split_at(length.max(first.len_utf8()));
+        let is_code = follows_code_word && word.parse::<i16>().is_ok();
+        if !is_code && (is_id || word.contains(|it: char| it.is_ascii_digit() || it == '@')) {
+            // One `*` stands for all of `1.5`, `10:30` or `1,000`.
+            if ["*.", "*:", "*,"].iter().any(|end| pattern.ends_with(end)) {
+                pattern.pop();
+            } else {
+                pattern.push('*');
+            }
+        } else {
+            pattern.push_str(word);
+        }
+        if length > 0 {
+            follows_code_word = CODE_WORDS.iter().any(|it| it.eq_ignore_ascii_case(word));
+        }
+        rest = after;
+    }
+    pattern.chars().take(PATTERN_CHARS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_hides_ids_and_numbers_but_not_error_codes() {
+        for (message, expected) in [
+            ("a/b: task #12 failed for a/bc", "*: task #* failed for a/bc"),
+            ("HTTP 503 for order-17 after 1.5 s", "HTTP 503 for * after * s"),
+            ("注文17が失敗: ann@example.com", "注文*が失敗: *.com"),
+        ] {
+            assert_eq!(pattern(message, "a/b"), expected);
+        }
+    }
+}
