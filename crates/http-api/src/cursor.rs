@@ -4,6 +4,7 @@
 //! another list is rejected, because it would silently skip items.
 
 use engine::id::PartitionId;
+use engine::partition::search::Position;
 use node::lists::Place;
 use runtime::observe::codes;
 
@@ -35,6 +36,20 @@ pub(super) fn list_place<Key, E>(
         let after = if after.is_empty() { None } else { Some(key(after).ok()?) };
         Some(Place { partition: PartitionId(partition.parse().ok()?), after })
     });
+    parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
+}
+
+/// Formats a position in the newest-first order.
+pub(super) fn newest_text(Position { rank, id }: &Position) -> String {
+    format!("{rank} {id}")
+}
+
+/// The inverse of [`newest_text`]. `None` is the start.
+pub(super) fn newest_place(text: Option<&str>) -> Result<Position, Problem> {
+    let Some(text) = text else { return Ok(Position::default()) };
+    let parsed = text
+        .split_once(' ')
+        .and_then(|(rank, id)| Some(Position { rank: rank.parse().ok()?, id: id.to_owned() }));
     parsed.ok_or_else(|| Problem::new(&codes::CURSOR_INVALID, "the cursor does not belong to this list"))
 }
 

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use api::{Instance, Status};
+use api::{Instance, InstanceSort, Status};
+use engine::partition::StatusName;
 use engine::partition::search::{Attributes, Period, Search};
 use engine::partition::view::InstancesFilter;
 use engine::time::Timestamp;
@@ -25,6 +26,10 @@ pub struct Filter {
     pub values: bool,
     /// Excludes sub-orchestrations.
     pub roots: bool,
+    /// The id of a cause.
+    pub cause: Option<u64>,
+    /// The order of a list.
+    pub sort: InstanceSort,
     /// The remaining conditions.
     pub attributes: Attributes,
 }
@@ -41,6 +46,12 @@ impl fmt::Debug for Filter {
         }
         if self.roots {
             text.field("roots", &true);
+        }
+        if let Some(cause) = &self.cause {
+            text.field("cause", cause);
+        }
+        if self.sort != InstanceSort::Id {
+            text.field("sort", &self.sort);
         }
         text.finish()
     }
@@ -115,14 +126,16 @@ impl Filter {
                     && action.is_none_or(|action| action.applies_to(status, is_blocked))
             })
         };
-        Search {
+        let search = Search {
+            cause: self.cause,
             prefix: self.prefix.clone(),
             created: Period::new(self.created_from, self.created_before),
             attributes: self.attributes.clone(),
             roots: self.roots || action.is_some_and(api::BulkAction::is_for_roots),
             held_statuses: select(StatusFilter::Held).held_statuses,
             ..select(StatusFilter::Stuck)
-        }
+        };
+        if self.cause.is_some() { only_with_cause(search) } else { search }
     }
 
     /// Whether an instance matches the status filter. `blocked` is set if it is stuck or held.
@@ -135,10 +148,16 @@ impl Filter {
     }
 }
 
+/// Narrows a search to failed, held and stuck instances.
+pub(super) fn only_with_cause(mut search: Search) -> Search {
+    search.statuses.retain(|status| *status == StatusName::Failed.wire());
+    search
+}
+
 /// A page of instances.
 #[derive(Debug, Default)]
 pub struct Page {
-    /// Sorted by partition and ID.
+    /// In the filter's order.
     pub instances: Vec<Instance>,
     /// Position of the next page, or `None` on the last.
     pub next: Option<String>,

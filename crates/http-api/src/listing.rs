@@ -1,5 +1,6 @@
 //! Lists instances across the partitions of a hub.
 
+use api::InstanceSort;
 use engine::id::InstanceId;
 use engine::partition::view::{InstanceView, Waiting};
 use node::Hub;
@@ -17,10 +18,20 @@ pub(super) async fn list(
     limit: usize,
 ) -> Result<Page, Problem> {
     let detail = if filter.values { Detail::Values } else { Detail::Bare };
-    let from = cursor::list_place(after, InstanceId::parse)?;
-    let page = lists::search(hub, &filter.search(None), detail, from, limit).await.map_err(unavailable)?;
-    let instances = to_api_all(hub, page.items.into_iter().map(|(_, view)| view).collect()).await;
-    Ok(Page { instances, next: page.next.map(cursor::list_text) })
+    let search = filter.search(None);
+    let (views, next) = match filter.sort {
+        InstanceSort::Newest => {
+            let from = cursor::newest_place(after.as_deref())?;
+            let page = lists::newest(hub, &search, detail, from, limit).await.map_err(unavailable)?;
+            (page.instances, page.next.as_ref().map(cursor::newest_text))
+        }
+        InstanceSort::Id => {
+            let from = cursor::list_place(after, InstanceId::parse)?;
+            let page = lists::search(hub, &search, detail, from, limit).await.map_err(unavailable)?;
+            (page.items.into_iter().map(|(_, view)| view).collect(), page.next.map(cursor::list_text))
+        }
+    };
+    Ok(Page { instances: to_api_all(hub, views).await, next })
 }
 
 /// Converts instances, asking their partitions' leaders what their work waits for.

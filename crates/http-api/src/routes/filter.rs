@@ -65,6 +65,8 @@ fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem
         created_before: time("created_before", &query.created_before)?,
         values: query.values,
         roots: query.roots == Some(true),
+        cause: query.cause.as_deref().map(parse_cause).transpose()?,
+        sort: query.sort.unwrap_or_default(),
         attributes: Attributes {
             id_contains: query.id_contains.clone().unwrap_or_default(),
             name: query.name.as_deref().map(|name| parse_name("name", name)).transpose()?,
@@ -76,6 +78,13 @@ fn parse_filter(query: &InstanceQuery, now: Timestamp) -> Result<Filter, Problem
                 time("updated_before", &query.updated_before)?,
             ),
         },
+    })
+}
+
+fn parse_cause(text: &str) -> Result<u64, Problem> {
+    let bytes = hex::decode(text).ok().and_then(|bytes| <[u8; 8]>::try_from(bytes).ok());
+    bytes.map(u64::from_be_bytes).ok_or_else(|| {
+        invalid("cause: expected an id of 16 hex digits; `outlast instance list --by-cause` shows them")
     })
 }
 

@@ -3,6 +3,7 @@
 //! See docs/contributing/add-an-admin-operation.md.
 
 pub(super) mod actions;
+mod causes;
 mod filter;
 pub(super) mod hubs;
 pub(super) mod instances;
@@ -11,6 +12,7 @@ pub(super) mod node;
 mod reset_events;
 mod rewind;
 mod search;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod workload;
@@ -45,6 +47,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         recoveries::routes(),
         data_loss::routes(),
         actions::routes(),
+        causes::routes(),
         hubs::routes(),
         instances::routes(),
         limits::routes(),
@@ -56,6 +59,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
         session::routes(),
         singletons::routes(),
         specification::routes(),
+        steps::routes(),
         upgrade::routes(),
         workload::routes(),
     ])
