@@ -45,6 +45,9 @@ pub(super) struct Filter {
     /// Only instances whose custom status contains this text
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     custom_status: Option<String>,
+    /// Only failed, held or stuck instances with this cause, from `outlast instance list --by-cause`
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    cause: Option<String>,
     /// Only instances that are not sub-orchestrations
     #[arg(long)]
     roots: bool,
@@ -75,6 +78,7 @@ impl From<Filter> for api::InstanceQuery {
             id_contains: filter.id_contains,
             name: filter.name,
             version: if filter.unversioned { Some(String::new()) } else { filter.version },
+            cause: filter.cause,
             tag: filter.tag,
             roots: filter.roots.then_some(true),
             custom_status: filter.custom_status,

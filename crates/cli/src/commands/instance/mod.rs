@@ -5,6 +5,7 @@
 
 mod act;
 mod bulk;
+mod causes;
 mod filter;
 pub(super) mod local;
 mod purged;
@@ -13,6 +14,7 @@ mod read;
 pub(super) mod restore;
 mod rewind;
 mod start;
+mod steps;
 
 use clap::Subcommand;
 use serde_json::Value;
@@ -38,7 +40,7 @@ pub(crate) enum Instance {
         #[command(flatten)]
         local: Local,
     },
-    /// Show the history of an instance
+    /// Show the history of an instance, as events or as steps
     History(read::History),
     /// Wait for an instance to end. Exits with 0 if completed or terminated, 1 if failed, 7 on timeout
     Wait(read::Wait),

@@ -9,7 +9,8 @@ use runtime::observe::codes;
 
 use super::filter::Filter;
 use super::local::{Local, hint_age};
-use crate::args::{Global, duration};
+use super::steps::StepOptions;
+use crate::args::{Global, choice, duration};
 use crate::client::Client;
 use crate::commands::pages::{self, at_least_one};
 use crate::failed::{Exit, Failed};
@@ -74,7 +75,7 @@ const FIELDS: &[Column<api::Instance>] = &[
     wide("TAGS", |it, _| cell::pairs(&it.tags)),
 ];
 
-const STEPS: &[Column<api::HistoryEvent>] = &[
+const EVENTS: &[Column<api::HistoryEvent>] = &[
     column("NUMBER", |it, _| cell::plain(&it.number)),
     column("TIME", |it, look| cell::time(&it.at, look)),
     column("KIND", |it, _| cell::plain(&it.kind)),
@@ -97,6 +98,12 @@ fn failure(failure: &api::Failure) -> String {
 pub(crate) struct List {
     #[command(flatten)]
     filter: Filter,
+    /// Order: by partition and id (the default), or newest first
+    #[arg(long, value_name = "ORDER", value_parser = choice::<api::InstanceSort>(&["id", "newest"]))]
+    sort: Option<api::InstanceSort>,
+    /// Group failed, held and stuck instances by cause
+    #[arg(long, conflicts_with_all = ["sort", "values"])]
+    by_cause: bool,
     /// Include inputs and outputs
     #[arg(long)]
     values: bool,
@@ -112,13 +119,17 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { filter, values, limit, all, local } = self;
-        let filter = api::InstanceQuery { values, ..filter.into() };
+        let Self { filter, sort, by_cause, values, limit, all, local } = self;
+        let limit = if all { usize::MAX } else { limit };
+        if by_cause {
+            return super::causes::list(filter.into(), limit, local, global).await;
+        }
+        let filter = api::InstanceQuery { values, sort, ..filter.into() };
         let request = |api::PageQuery { limit, cursor }| {
             let query = api::InstanceQuery { limit, cursor, ..filter.clone() };
             local.apply(api::list_instances(&global.hub, &query))
         };
-        let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
+        let list = pages::read(limit, request, global).await?;
         output::show_rows(&list, &columns(values), global)
     }
 }
@@ -167,7 +178,9 @@ pub(super) async fn show(id: &str, local: Local, global: &Global) -> Result<Exit
 pub(crate) struct History {
     /// Instance id
     id: String,
-    /// Maximum number of events
+    #[command(flatten)]
+    steps: StepOptions,
+    /// Maximum number of events or steps
     #[arg(long, default_value_t = 10_000, value_parser = at_least_one())]
     limit: usize,
     #[command(flatten)]
@@ -176,8 +189,11 @@ pub(crate) struct History {
 
 impl History {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        if self.steps.is_given() {
+            return self.steps.show(&self.id, self.limit, self.local, global).await;
+        }
         let request = |page| self.local.apply(api::show_history(&global.hub, &self.id, &page));
-        output::show_rows(&pages::read(self.limit, request, global).await?, STEPS, global)
+        output::show_rows(&pages::read(self.limit, request, global).await?, EVENTS, global)
     }
 }
 
