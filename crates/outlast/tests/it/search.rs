@@ -1,7 +1,8 @@
 //! Search, counts and bulk actions, through a node that leads no partition.
 
-use outlast_sdk::{Context, Failure, Running, Worker, orchestration};
+use outlast_sdk::{ActivityContext, Context, Failure, Running, Worker, activity, orchestration};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::runtime::Runtime;
 
 use crate::cluster::Cluster;
@@ -13,7 +14,9 @@ const NOT_CONFIRMED: i32 = 5;
 
 #[orchestration]
 async fn invoice(ctx: Context, step: String) -> Result<u32, Failure> {
-    ctx.set_custom_status(&step);
+    // Escaped as the Python SDK does it.
+    let status = if step == "packing" { r"Pr\u00fcfung" } else { step.as_str() };
+    ctx.set_custom_status(RawValue::from_string(format!("\"{status}\"")).expect("a JSON string"));
     if step == "declined" {
         Err(Failure::new("Declined", "no funds"))
     } else {
@@ -51,7 +54,12 @@ pub(crate) fn populate(server: &Server) -> (Running, Runtime) {
 
 /// Checks the list and the count of each filter.
 pub(crate) fn assert_filters(server: &Server, options: &str) {
+    let causes = run_json(server, &format!("list --by-cause --name invoice {options}"))["causes"].take();
+    assert!(causes[0]["message"] == "no funds" && causes[0]["count"] == 1 && causes[1].is_null(), "{causes}");
+    let by_cause = format!("--cause {}", causes[0]["id"].as_str().expect("a cause has an id"));
     for (filter, expected) in [
+        (by_cause.as_str(), "unpaid"),
+        ("--cause 0000000000000000", ""),
         ("--name invoice", ".. a/b unpaid"),
         ("--name invoice --status failed", "unpaid"),
         ("--version 2", "refund-1"),
@@ -59,6 +67,7 @@ pub(crate) fn assert_filters(server: &Server, options: &str) {
         ("--tag tenant=a", ".. a/b"),
         ("--tag tenant=a --tag city=Paris,FR", ".."),
         ("--custom-status ship", "a/b"),
+        ("--custom-status Prüfung", ".."),
         ("--id-contains fund", "refund-1"),
         ("--name refund --updated-from 2020-01-01T00:00:00Z", "refund-1"),
         ("--updated-before 2020-01-01T00:00:00Z", ""),
@@ -70,6 +79,31 @@ pub(crate) fn assert_filters(server: &Server, options: &str) {
         assert_eq!(ids.join(" "), expected, "{filter}");
         assert_eq!(run_json(server, &format!("count {filter} {options}"))["count"], ids.len(), "{filter}");
     }
+}
+
+/// Pages through all instances, two at a time. `between` runs before each further page.
+pub(crate) fn assert_newest_first(server: &Server, between: &dyn Fn()) {
+    let keys = |list: &Value| -> Vec<(String, String)> {
+        let instances = list["instances"].as_array().unwrap_or_else(|| panic!("no instances in {list}"));
+        instances.iter().map(|it| (it["created_at"].to_string(), it["id"].to_string())).collect()
+    };
+    let (mut all, sorted) =
+        (keys(&run_json(server, "list --all")), keys(&run_json(server, "list --all --sort newest")));
+    assert!(sorted.is_sorted_by(|a, b| a.0 >= b.0) && sorted.len() == all.len(), "{sorted:?}");
+    all.retain(|it| !sorted.contains(it));
+    assert!(all.is_empty(), "missing: {all:?}");
+    let mut cursor = Some(String::new());
+    for expected in sorted.chunks(2) {
+        let query = cursor.expect("another page follows");
+        let response =
+            server.get(&format!("/api/v1/hubs/default/instances?sort=newest&limit=2&values=true{query}"));
+        let page: Value =
+            serde_json::from_str(response.split_once("\r\n\r\n").expect("a body").1).expect("JSON");
+        assert_eq!(keys(&page), expected);
+        cursor = page["next"].as_str().map(|next| format!("&cursor={next}"));
+        between();
+    }
+    assert_eq!(cursor, None);
 }
 
 fn assert_bulk_actions(server: &Server) {
@@ -129,6 +163,7 @@ fn filters_select_instances_on_a_cluster_and_on_its_lone_survivor() {
         let response = server.get(&format!("/api/v1/hubs/default/instances/{path}"));
         assert!(response.contains(expected), "{path}: {response}");
     }
+    assert_newest_first(server, &|| ());
     assert_bulk_actions(server);
     assert_purge_needs_approval(server);
     await_count(server, "--local", 4);
@@ -140,4 +175,42 @@ fn filters_select_instances_on_a_cluster_and_on_its_lone_survivor() {
     let survivor = cluster.nodes[2].server();
     assert_filters(survivor, "--local");
     assert!(run_json(survivor, "count --local")["as_of"].is_object());
+}
+
+#[activity]
+async fn weigh(_: ActivityContext, parcel: u32) -> Result<u32, Failure> {
+    if parcel == 599 { Err(Failure::new("Scale", "parcel 599 is too heavy")) } else { Ok(2 * parcel) }
+}
+
+#[orchestration]
+async fn shipment(ctx: Context, first: u32) -> Result<u32, Failure> {
+    outlast_sdk::all((first..600).map(|parcel| ctx.call(weigh, parcel))).await.into_iter().sum()
+}
+
+#[test]
+fn a_cause_leads_to_its_instances_and_their_failed_step() {
+    let (scratch, runtime) = (Scratch::new(), Runtime::new().expect("a runtime starts"));
+    let server = &Server::start(&scratch.join("data"));
+    let worker = || Worker::new(server.grpc()).orchestration(shipment).orchestration(invoice).activity(weigh);
+    let _worker = runtime.block_on(async { worker().start() }).expect("the address is valid");
+    for line in ["shipment --id wide --input 0", "shipment --input 598", r#"invoice --input "declined""#] {
+        run_json(server, &format!("start {line}"));
+    }
+    await_count(server, "--status failed", 3);
+
+    // The results are on a later page of the history than their calls.
+    let steps = run_json(server, "history wide --steps");
+    let fan_out = &steps["steps"][0]["fan_out"];
+    assert!(steps["total"] == 1 && fan_out["completed"] == 599 && fan_out["failed"] == 1, "{steps}");
+    let failed = run_json(server, &format!("history wide --step {}", fan_out["failures"][0]["number"]));
+    assert_eq!(failed["input"]["text"], "599");
+    assert_eq!(failed["attempts"][0]["failure"]["message"], "parcel 599 is too heavy");
+    let members = run_json(server, &format!("history wide --fan-out {}", steps["steps"][0]["number"]));
+    assert_eq!(members["steps"][598]["output"]["text"], "1196");
+
+    let causes = run_json(server, "list --by-cause")["causes"].take();
+    assert!(causes[0]["count"] == 2 && causes[1]["count"] == 1, "{causes}");
+    let cause = causes[0]["id"].as_str().expect("a cause has an id");
+    assert_eq!(run_json(server, &format!("rewind --cause {cause} --yes"))["changed"], 2);
+    assert_newest_first(server, &|| drop(run_json(server, "start newer")));
 }

@@ -80,6 +80,27 @@ fn a_purge_rechecks_its_filter_once_every_node_supports_filters() {
     }
 }
 
+#[test]
+fn a_leader_backfills_the_indexes_once_every_node_supports_them() {
+    use engine::partition::search::{INDEX_SINCE, is_indexed};
+
+    let mut solo = Solo::start(&Arc::new(SimDisk::new(7)));
+    solo.partition.tuning.agreed = Agreed::not_yet();
+    solo.start_order();
+    // As after a restore of an old archive, a new leader finds instances without index rows.
+    solo.partition.leader.as_mut().unwrap().backfill_after = Some(0);
+    for (cluster_version, entries) in [(INDEX_SINCE - 1, 0), (INDEX_SINCE, 1), (INDEX_SINCE, 0)] {
+        solo.partition.tuning.agreed.raise_to(cluster_version);
+        let before = solo.partition.applied().index;
+        let mut events = solo.round(Vec::new());
+        while !events.is_empty() {
+            events = solo.round(events);
+        }
+        assert_eq!(solo.partition.applied().index - before, entries);
+        assert_eq!(solo.partition.see(is_indexed).unwrap(), cluster_version == INDEX_SINCE);
+    }
+}
+
 /// How many rows have a signal's trace context after a client has signalled, and after its entity has.
 fn rows_with_a_trace(agreed: Agreed) -> [usize; 2] {
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";

@@ -1,6 +1,6 @@
 //! Times filtered pages and counts over `OUTLAST_BENCH_INSTANCES` (1,000,000) completed instances.
 //!
-//! A filter with one match is the worst case, because it reads every instance.
+//! An unindexed filter with one match is the worst case, because it reads every instance.
 
 use std::time::Instant;
 
@@ -19,6 +19,12 @@ async fn order(ctx: Context, number: usize) -> Result<u32, Failure> {
     Ok(1)
 }
 
+/// No worker runs it.
+#[orchestration]
+async fn audit(_: Context, number: usize) -> Result<usize, Failure> {
+    Ok(number)
+}
+
 pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     let instances = super::lists::instances();
     fill(&server, instances).await?;
@@ -26,6 +32,14 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
     let all = u64::try_from(instances)?;
     let mut results = vec![format!("{instances} instances")];
     for (name, path, expected) in [
+        ("newest, cold", "instances?sort=newest", all.min(PAGE)),
+        ("newest", "instances?sort=newest", all.min(PAGE)),
+        ("newest by common name", "instances?sort=newest&name=order", all.min(PAGE)),
+        ("newest by common status", "instances?sort=newest&status=completed", all.min(PAGE)),
+        ("newest by rare name", "instances?sort=newest&name=audit", PAGE),
+        ("newest by rare status", "instances?sort=newest&status=pending", PAGE),
+        ("rare name", "instances?name=audit", PAGE),
+        ("rare status", "instances?status=pending", PAGE),
         ("tag of 1 %", "instances?tag=tenant%3Dt0", all.div_ceil(100).min(PAGE)),
         ("unique tag", "instances?tag=customer%3Dc0", 1),
         ("absent name", "instances?name=refund", 0),
@@ -45,6 +59,10 @@ pub(crate) async fn run(mut server: Server) -> anyhow::Result<String> {
 async fn fill(server: &Server, instances: usize) -> anyhow::Result<()> {
     let worker = Worker::new(&server.grpc).orchestration(order).start()?;
     let client = Client::new(&server.grpc)?;
+    // The oldest instances have a name and a status of their own.
+    for _ in 0..PAGE {
+        client.start(audit, 0_usize).await?;
+    }
     many(instances, 512, |number| {
         let client = client.clone();
         async move {

@@ -121,6 +121,7 @@ fn search_covers_released_data_before_and_after_the_cluster_version_rises() {
     let check = |is_upgraded: bool| {
         server.poll_json(&["upgrade", "status"], |it| (it["version"] != 4) == is_upgraded && !it.is_null());
         crate::search::assert_filters(server, "");
+        crate::search::assert_newest_first(server, &|| ());
         assert_eq!(nodes.query("instance count --name order")["count"], 6);
         let mut signal = server.outlast(&["entity", "signal", &long_id, "add"]);
         assert_eq!(signal.ended().success(), is_upgraded, "{}", signal.so_far());
