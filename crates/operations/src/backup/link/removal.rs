@@ -6,8 +6,8 @@ use std::time::Duration;
 use api::DeleteLinkQuery;
 use archive::Timeline;
 use archive::link::{Heartbeat, Record, State, frozen_by};
-use engine::catalog::AdminOp;
 use engine::catalog::backup::{LinkStep, RELOCATION_SINCE};
+use engine::catalog::{AdminOp, NodeState};
 use engine::id::NodeId;
 use engine::partition::maintenance::Operation;
 use futures_util::future::BoxFuture;
@@ -31,6 +31,11 @@ const BACKUP_WAIT: Duration = Duration::from_secs(15);
 fn is_released(reason: &str, record: &Record) -> bool {
     matches!(record.state(), State::Active | State::Ended)
         && frozen_by(reason).is_some_and(|request| request < record.number)
+}
+
+/// A removed node answers for a while, and the removal of a draining one may be in flight.
+fn keeps_copy((id, state): (u64, NodeState), erased: Option<u64>) -> bool {
+    state == NodeState::Active && erased.is_some_and(|erased| erased != id)
 }
 
 impl BackupService {
@@ -162,7 +167,8 @@ impl BackupService {
             }
         }
         let mut reports = self.call_stagers(row, record, Task::Status(())).await;
-        reports.retain(|id, _| node.is_some_and(|erased| erased != *id));
+        let nodes = Box::pin(self.node.layout()).await.map(|it| it.nodes).unwrap_or_default();
+        reports.retain(|id, _| nodes.iter().any(|it| it.id.0 == *id && keeps_copy((*id, it.state), node)));
         best_copy(&reports).is_none()
     }
 }
@@ -172,6 +178,17 @@ mod tests {
     use archive::link::freeze_reason;
 
     use super::*;
+
+    #[test]
+    fn only_a_node_that_stays_counts_as_another_copy() {
+        let nodes = [
+            (1, NodeState::Active),
+            (2, NodeState::Active),
+            (3, NodeState::Draining),
+            (4, NodeState::Removed),
+        ];
+        assert_eq!(nodes.map(|it| keeps_copy(it, Some(1))), [false, true, false, false]);
+    }
 
     #[test]
     fn a_forced_deletion_keeps_the_freeze_of_an_undecided_takeover() {
