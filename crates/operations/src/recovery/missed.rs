@@ -245,3 +245,29 @@ impl Recovered {
         found
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::backup::LinkRow;
+
+    use super::*;
+
+    #[test]
+    fn a_linked_hub_leaves_its_link_before_it_is_replaced() {
+        let links = vec![LinkRow { hub: "a".to_owned(), ..LinkRow::default() }];
+        let recovered = Recovered {
+            plan: String::new(),
+            at: Timestamp::ZERO,
+            audit_number: 0,
+            hubs: Vec::new(),
+            backups: Backups { links, ..Backups::default() },
+            credentials: Vec::new(),
+            jobs: Vec::new(),
+        };
+        let before =
+            ["a --archive x --replace", "a --archive x --as c", "b --archive x --replace"].map(|rest| {
+                recovered.unlink(&omission(String::new(), format!("outlast hub restore {rest}")))?.remedy
+            });
+        assert_eq!(before, [Some("outlast link delete a".to_owned()), None, None]);
+    }
+}

@@ -4,7 +4,7 @@ use super::history::causes;
 use super::*;
 
 /// Copies the data directory of a running node, as a disk snapshot does.
-fn copy(server: &Server, scratch: &Scratch, to: &str) {
+pub(super) fn copy(server: &Server, scratch: &Scratch, to: &str) {
     server.signal("STOP");
     Program::start(Command::new("cp").arg("-a").args([scratch.join("data"), scratch.join(to)])).succeeded();
     server.signal("CONT");
@@ -108,4 +108,32 @@ fn one_copy_continues_if_each_was_first_in_a_partition() {
     assert_eq!(instances(&clone, "orders"), ["first", "later", "original"]);
     assert!(run(&clone, "hub thaw orders --yes --force")["supersedes"].is_string());
     wait_for_problem(&server, &json!("OL-6016"));
+}
+
+#[test]
+fn the_loser_ends_the_mixed_restore_points_if_the_other_copy_never_notices() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", &[]);
+    back_up(&server, 2, "s3://bucket");
+    let shared = own_archive(&server);
+    bucket.deny("data", &[&format!("{shared}/1/")]);
+    copy(&server, &scratch, "clone");
+    bucket.deny("clone", &["put ", &format!("{shared}/1/1/")]);
+    let clone = start_on(&bucket, &scratch, "clone", &[]);
+    ["a", "b", "c", "d"].into_iter().for_each(|id| start(&clone, "orders", id));
+    refused(&clone, "backup create orders", "OL-6004");
+    clone.kill();
+    ["e", "f", "g", "h"].into_iter().for_each(|id| start(&server, "orders", id));
+    let segments = || bucket.keys().iter().filter(|it| it.contains("/1/1/log/")).count();
+    let before = segments();
+    bucket.deny("data", &[&format!("{shared}/1/0/")]);
+    crate::until::until_it_is(segments, |it| *it > before);
+    bucket.deny("data", &[]);
+
+    let remedies = wait_for_loss(&server, "orders");
+    assert_eq!(run(&server, &format!("backup verify orders --archive {shared}"))["instances"], 1);
+    run(&server, &remedies[1]);
+    run(&server, "hub thaw orders --yes --force");
+    create(&server, "orders");
+    assert_eq!(instances(&server, "orders"), ["e", "f", "first", "g", "h"]);
 }

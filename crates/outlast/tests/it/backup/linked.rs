@@ -132,9 +132,11 @@ fn an_owner_serves_only_while_it_can_confirm_its_ownership() {
         refused(&east, command, "OL-6033");
     }
     refused(&east, "backup disable orders --yes", "OL-6033");
-    refused(&east, "hub restore orders --replace --yes", "OL-6033");
+    refused(&east, "hub restore orders --replace --yes", "outlast link delete orders");
     refused(&west, "link failover orders --plan stale --yes", "OL-6033");
     refused(&west, "hub create orders", "already exists");
+    refused(&west, "hub delete orders --yes", "outlast link delete orders");
+    assert_eq!(run(&west, "backup verify orders")["instances"], 0);
 
     start(&east, "orders", "first");
     east.signal("KILL");

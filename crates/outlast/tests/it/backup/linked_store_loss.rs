@@ -1,5 +1,7 @@
 //! Links whose store is lost or moved.
 
+use super::copies::copy;
+use super::history::causes;
 use super::linked::{SharedStore, wait_for_probe, wait_until_ready};
 use super::*;
 
@@ -76,7 +78,66 @@ fn a_link_follows_its_backup_and_an_owner_that_left_by_force_yields_to_a_takeove
     east.restart();
     wait_for_fences(&east);
     wait_for_probe(&east, "503");
+    refused(&east, "hub thaw orders --yes", &format!("--from {}", url.as_str().expect("a URL")));
     wait_for_probe(&west, "200");
     start(&west, "orders", "taken");
     assert_eq!(instances(&west, "orders"), ["moved", "taken"]);
+}
+
+#[test]
+fn a_pending_fence_travels_with_the_hub_until_it_is_written_or_dismissed() {
+    let (old, new) = (SharedStore::new(), SharedStore::new());
+    let [mut east, west, north, south] =
+        ["east", "west", "north", "south"].map(|it| Server::start(&old.0.join(it)));
+    old.link(&east, &west);
+    east.stop();
+    old.set("down");
+    run(&west, "link failover orders --without-store --yes");
+    let forget = format!("link delete orders --forget-store {} --yes", old.url());
+    refused(&west, &forget, "backup enable");
+    run(&west, &format!("backup enable orders --to {}", new.url()));
+    create(&west, "orders");
+    assert_eq!(causes(&west), "promoted");
+    run(&north, &format!("link create orders --from {}", new.url()));
+    wait_until_ready(&north, "standby");
+    run(&north, "link switchover orders --abort-after 2m");
+    wait_until_ready(&west, "standby");
+    run(&west, &forget);
+    assert_eq!(run(&west, "link status orders")["warnings"], json!([]));
+    west.kill();
+    assert_eq!(run(&north, "link status orders")["warnings"][0]["code"], "OL-6038");
+    create(&north, "orders");
+    north.kill();
+
+    run(&south, &format!("hub restore orders --from {} --as orders --no-preview --yes", new.url()));
+    run(&south, "hub thaw orders --yes --force");
+    assert_eq!(run(&south, "link status")["warnings"][0]["code"], "OL-6038");
+    old.set("up");
+    wait_for_fences(&south);
+    east.restart();
+    east.says("another cluster owns the task hub");
+    start(&south, "orders", "later");
+}
+
+#[test]
+fn the_real_owner_corrects_a_receipt_that_its_old_disk_has_completed() {
+    let store = SharedStore::new();
+    let [mut east, west] = ["data", "west"].map(|name| Server::start(&store.0.join(name)));
+    store.link(&east, &west);
+    // The copy lacks nothing that the store has, so it looks like a restart.
+    east.stop();
+    store.set("down");
+    east.restart();
+    copy(&east, &store.0, "old");
+    run(&east, "link delete orders --force --yes");
+    start(&east, "orders", "lost");
+    east.stop();
+    store.set("up");
+    run(&west, "link failover orders --yes");
+    let old = Server::start(&store.0.join("old"));
+    west.poll_json(&words("link receipt orders"), |it| it["lost"] == 0);
+    old.kill();
+    east.restart();
+    let receipt = west.poll_json(&words("link receipt orders"), |it| it["complete"] == false);
+    assert!(receipt["note"].to_string().contains("Another copy"), "{receipt}");
 }

@@ -91,7 +91,7 @@ impl Store {
             .insert(cluster.to_owned(), texts.iter().map(|it| (*it).to_owned()).collect());
     }
 
-    pub(super) fn keys(&self) -> Vec<String> {
+    pub(crate) fn keys(&self) -> Vec<String> {
         self.state.lock().unwrap().objects.keys().cloned().collect()
     }
 
