@@ -107,8 +107,11 @@ pub struct ServiceSpec {
     pub instances: Option<i32>,
     /// Replaces the labels that a node must have.
     pub labels: Option<BTreeMap<String, String>>,
-    /// What the instances run. A change restarts all of them at once.
+    /// What the instances run. A change starts a rolling upgrade.
     pub run: ServiceDefinition,
+    /// The health policy of that upgrade.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<crate::UpgradePolicy>,
 }
 
 /// Options for deleting a service.

@@ -212,6 +212,9 @@ pub struct ChangePlan {
     pub changes: Vec<PlannedChange>,
     /// Task hubs that the specification omits. They are unchanged.
     pub unnamed: Vec<String>,
+    /// The rolling upgrades that must complete before the services match the specification, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upgrades: Vec<u32>,
 }
 
 /// One step of a plan.

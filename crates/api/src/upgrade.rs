@@ -61,7 +61,7 @@ pub struct UpgradePolicy {
     /// How long health may stay bad. Default `1m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_timeout: Option<String>,
-    /// Orchestration instances that may fail, beyond twice the rate of the preceding hour. Default 0.
+    /// Failures tolerated beyond twice the rate before the upgrade. Default 0.
     #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
     pub max_failed: Option<u32>,
@@ -83,7 +83,7 @@ pub struct UpgradePolicy {
     /// Pause instead of rolling back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_on_failure: Option<bool>,
-    /// Restart nodes although partitions with fewer than three voters are unavailable meanwhile.
+    /// Restart nodes although that interrupts partitions with fewer than three voters and services with one instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow_downtime: Option<bool>,
 }
@@ -101,6 +101,9 @@ pub struct ClusterUpgradeRequest {
     /// The SHA-256 hash that the new binary must have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
+    /// Accept that restarts erase volatile hubs with fewer than three replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erase_volatile: Option<bool>,
     /// The health policy.
     #[serde(default)]
     pub policy: UpgradePolicy,
@@ -145,6 +148,13 @@ keywords!(UpgradeAction { Pause: "pause", Resume: "resume", Rollback: "rollback"
 pub struct UpgradeActionRequest {
     /// The intervention.
     pub action: UpgradeAction,
+    /// The id of the upgrade. A rollback needs it if several upgrades could be meant.
+    #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 4_294_967_295_u32)]
+    pub upgrade: Option<u32>,
+    /// Accept that restarts erase volatile hubs with fewer than three replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erase_volatile: Option<bool>,
 }
 
 /// The state of a rolling upgrade.
@@ -211,6 +221,9 @@ pub struct RollingUpgrade {
     pub nodes: Vec<UpgradeNode>,
     /// The health policy in words.
     pub policy: String,
+    /// What the upgrade interrupts, erases or cannot verify. Only in the response that starts it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub risks: Vec<String>,
     /// The caller that started it.
     pub started_by: String,
     /// RFC 3339.
@@ -240,6 +253,12 @@ pub struct UpgradeStepQuery {
     /// Ask only whether this node may restart. This also works without an upgrade.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
+    /// With `node`, accept an outage of services with one instance and of partitions with fewer than three voters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_downtime: Option<bool>,
+    /// Accept that restarts erase volatile hubs with fewer than three replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erase_volatile: Option<bool>,
 }
 
 /// What an external manager should do.

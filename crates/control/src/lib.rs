@@ -8,9 +8,10 @@
 //! - [`placer`]: moves replicas between nodes; active on the catalog leader only
 //! - [`rollback`], [`edition`], [`replicas`]: the rules that the machines apply
 //! - [`upgrade`]: rolling upgrades of services and of Outlast
-//! - [`stop_check`]: whether nodes can stop without breaking a quorum
+//! - [`availability`]: the check before every planned stop; [`stop_check`]: its quorum rule
 //! - [`layout`]: the catalog's contents as a node has read them
 
+pub mod availability;
 pub mod edition;
 pub mod layout;
 pub mod mutants;

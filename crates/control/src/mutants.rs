@@ -4,6 +4,12 @@
 pub const ALL: &[&str] = &[
     "upgrade-trusts-an-old-check",
     "upgrade-finalizes-itself",
+    "rollout-stops-the-last-instance",
+    "rollout-stops-before-the-successor",
+    "rollout-starts-with-a-ready-instance",
+    "rollout-forgets-a-dead-node",
+    "rollout-ignores-failed-activities",
+    "rollout-ignores-missing-workers",
     "given-up-beside-a-halted-replica",
     "replicas-wait-for-the-catalog",
 ];

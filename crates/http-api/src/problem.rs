@@ -171,6 +171,8 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::RESTART_REFUSED, StatusCode::CONFLICT),
     (&codes::UPGRADE_IN_PROGRESS, StatusCode::CONFLICT),
     (&codes::UPGRADE_UNSAFE, StatusCode::CONFLICT),
+    (&codes::UPGRADE_AMBIGUOUS, StatusCode::CONFLICT),
+    (&codes::STOP_ERASES_HUB, StatusCode::CONFLICT),
     (&codes::UPGRADE_BINARY_REJECTED, StatusCode::CONFLICT),
     (&codes::UPGRADE_STATE_CONFLICT, StatusCode::CONFLICT),
     (&codes::UPGRADE_NOT_FOUND, StatusCode::NOT_FOUND),

@@ -2,14 +2,13 @@
 
 use api::{
     DeleteServiceQuery, NewService, RestartServiceQuery, SCHEMA, Service, ServiceEndpoints,
-    ServiceInstanceState, ServiceList, ServiceLogQuery, ServiceLogs, ServiceScale, Specification,
+    ServiceInstanceState, ServiceList, ServiceLogQuery, ServiceLogs, ServiceScale,
 };
 use axum::Json as JsonBody;
 use axum::extract::{FromRequestParts, State};
 use engine::catalog::AdminOp;
 use http::StatusCode;
 use http::request::Parts;
-use operations::admin::planner::Step;
 use operations::hosting::{self, StopMode};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
@@ -44,15 +43,6 @@ impl<S: Send + Sync> FromRequestParts<S> for ServicePath {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         Ok(Self(path_values(parts, state).await?.remove("service").unwrap_or_default()))
     }
-}
-
-/// The service steps of `cluster apply`. Even an empty plan needs the role, since it confirms secret values.
-pub(super) async fn plan_specification(app: &App, wanted: &Specification) -> Result<Vec<Step>, Problem> {
-    if wanted.services.is_empty() {
-        return Ok(Vec::new());
-    }
-    app.allow(Action::Deploy, Resource::Node)?;
-    Ok(Box::pin(hosting::plan(app.node()?, wanted)).await?)
 }
 
 /// Lists hosted services, including deleted ones.

@@ -11,7 +11,7 @@ use node::catalog::access::{audit_event, audited, barred};
 use node::catalog::layout::Layout;
 use node::leases::status::LeaseStatus;
 use operations::admin::planner::{self, Step};
-use operations::recovery;
+use operations::{recovery, upgrade};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -52,15 +52,19 @@ async fn apply(
     let settings = steps.pop_if(|(_, commands)| matches!(commands[..], [Command::SetClusterSettings(_)]));
     steps.extend(policies.into_iter().chain(settings));
     steps.extend(backup::plan_specification(&app, &layout, &new.specification).await?);
-    steps.extend(super::services::plan_specification(&app, &new.specification).await?);
-    let mut planned = planner::summarize(&layout, &new.specification, &steps);
+    if !new.specification.services.is_empty() {
+        // Even an empty plan needs the role, since it confirms secret values.
+        app.allow(Action::Deploy, Resource::Node)?;
+    }
+    let by = app.caller()?.name().to_owned();
+    let upgrades = Box::pin(upgrade::plan_services(app.node()?, &new.specification, &by, &mut steps)).await?;
+    let mut planned = ChangePlan { upgrades, ..planner::summarize(&layout, &new.specification, &steps) };
     let name = planned.plan.clone();
     if let Some(given) = new.plan {
         // A different ID may name a plan that was already applied. The catalog confirms that or rejects it.
         let (version, mut steps) =
             if given == name { (layout.cluster_settings.version, steps) } else { (u64::MAX, Vec::new()) };
         let locations = backup::probe_locations(&app, &mut steps).await?;
-        let by = app.caller()?.name().to_owned();
         let steps = audited_commands(&by, &given, steps);
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
         let reply = Box::pin(app.node()?.apply_plan(plan)).await;

@@ -113,9 +113,9 @@ async fn show_rolling(
     Ok(JsonBody(Box::pin(upgrade::show(app.node()?, id)).await?))
 }
 
-/// Pauses, resumes, rolls back or aborts the current upgrade.
+/// Pauses, resumes, rolls back or aborts an upgrade.
 ///
-/// That is the one in progress, else the one that awaits finalization, else the last.
+/// Without an id, that is the one in progress, or the latest if no other could be meant.
 #[route(
     post, path = "/api/v1/upgrade/actions",
     tag = "cluster", operation_id = "controlUpgrade",
@@ -127,7 +127,7 @@ async fn intervene(
     Json(request): Json<UpgradeActionRequest>,
 ) -> Result<JsonBody<RollingUpgrade>, Problem> {
     app.allow(Action::Administer, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::intervene(app.node()?, None, request.action, app.caller()?.name())).await?))
+    Ok(JsonBody(Box::pin(upgrade::intervene(app.node()?, None, &request, app.caller()?.name())).await?))
 }
 
 /// Pauses, resumes, rolls back or aborts the last upgrade of a service.
@@ -145,8 +145,7 @@ async fn intervene_in_service(
 ) -> Result<JsonBody<RollingUpgrade>, Problem> {
     app.allow(Action::Deploy, Resource::Node)?;
     Ok(JsonBody(
-        Box::pin(upgrade::intervene(app.node()?, Some(&service), request.action, app.caller()?.name()))
-            .await?,
+        Box::pin(upgrade::intervene(app.node()?, Some(&service), &request, app.caller()?.name())).await?,
     ))
 }
 
@@ -162,5 +161,5 @@ async fn next_step(
     Params(query): Params<UpgradeStepQuery>,
 ) -> Result<JsonBody<UpgradeStep>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    Ok(JsonBody(Box::pin(upgrade::next_step(app.node()?, query.node.as_deref())).await?))
+    Ok(JsonBody(Box::pin(upgrade::next_step(app.node()?, &query)).await?))
 }

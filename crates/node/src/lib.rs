@@ -25,6 +25,7 @@ pub mod schedules;
 mod survey;
 #[doc(hidden)]
 pub mod testing;
+pub mod worker_connections;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -86,6 +87,10 @@ pub struct Node {
     peer_handler: Arc<PeerHandler>,
     /// The hosted services as last read from the catalog.
     pub known_services: watch::Sender<Vec<engine::catalog::services::Service>>,
+    /// Held from observing a service's instances until a stop is committed, so that two stops never rely on each other.
+    pub instance_stops: tokio::sync::Mutex<()>,
+    /// The workers that are connected to this node.
+    pub worker_connections: worker_connections::WorkerConnections,
     threads: Mutex<Vec<JoinHandle<()>>>,
     slots: AtomicU64,
     /// Memory budgets shared by all partitions: for cached rows, and for changes that await a checkpoint.
@@ -317,6 +322,8 @@ impl Node {
             registry,
             snapshots,
             known_services: watch::Sender::default(),
+            instance_stops: tokio::sync::Mutex::default(),
+            worker_connections: worker_connections::WorkerConnections::default(),
             place,
             config,
             platform,

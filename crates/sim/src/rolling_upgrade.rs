@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use control::availability::Availability;
 use control::stop_check::VoterSet;
 use control::upgrade::{self, Controller, Observation, Process, Request, Verdict};
 use engine::catalog::upgrade::{
@@ -75,8 +76,16 @@ struct Run {
 pub(crate) fn run(options: Options) -> Result<Report, Box<Failure>> {
     let mut run = Run::new(options);
     let result = run.play();
-    let Run { marks, trace, now, .. } = run;
-    let time = now * 1_000_000;
+    report(result, run.marks, &run.trace, run.now)
+}
+
+pub(crate) fn report(
+    result: Result<(), Violation>,
+    marks: Marks,
+    trace: &Trace,
+    seconds: u64,
+) -> Result<Report, Box<Failure>> {
+    let time = seconds * 1_000_000;
     let report =
         Report { marks, digest: trace.digest(), lines: trace.count(), text: trace.text().to_owned(), time };
     match result {
@@ -85,7 +94,7 @@ pub(crate) fn run(options: Options) -> Result<Report, Box<Failure>> {
     }
 }
 
-fn update(upgrade: &Upgrade, progress: Progress) -> Command {
+pub(crate) fn update(upgrade: &Upgrade, progress: Progress) -> Command {
     let Upgrade { id, revision, .. } = *upgrade;
     Command::UpdateUpgrade(Box::new(UpdateUpgrade { id, revision, progress, summary: String::new() }))
 }
@@ -185,13 +194,13 @@ impl Run {
         ));
     }
 
-    fn voter_sets(&self) -> Vec<VoterSet> {
+    fn availability(&self) -> Availability {
         let set = |voters: &Vec<u64>| {
             let healthy = self.hosts.iter().filter(|it| it.caught_up <= self.now).map(|it| it.member.node);
             let healthy = healthy.filter(|node| voters.contains(node)).map(NodeId).collect();
             VoterSet { group: format!("{voters:?}"), size: voters.len(), healthy }
         };
-        self.groups.iter().map(set).collect()
+        Availability { voters: self.groups.iter().map(set).collect(), ..Availability::default() }
     }
 
     fn has_majority(&self, voters: &[u64], counts: impl Fn(&Host) -> bool) -> bool {
@@ -249,7 +258,7 @@ impl Run {
             {
                 Agent::Stopping(progress.attempt)
             }
-            Agent::Idle if is_due && upgrade::check_batch(&self.upgrade, &self.voter_sets()).is_ok() => {
+            Agent::Idle if is_due && upgrade::check_batch(&self.upgrade, &self.availability()).is_ok() => {
                 self.hosts[index].checked = self.now;
                 Agent::Announced(progress.clone())
             }
@@ -289,7 +298,8 @@ impl Run {
             } else {
                 Verdict::Unhealthy("errors".to_owned())
             },
-            voters: self.voter_sets(),
+            availability: self.availability(),
+            ..Observation::default()
         }
     }
 

@@ -13,6 +13,8 @@ pub(super) fn exit_of(status: StatusCode, code: &str) -> Exit {
         codes::APPROVAL_MISSING.id,
         codes::FAULT_UNSAFE.id,
         codes::DRILL_REFUSED.id,
+        codes::UPGRADE_AMBIGUOUS.id,
+        codes::STOP_ERASES_HUB.id,
     ]
     .contains(&code)
     {

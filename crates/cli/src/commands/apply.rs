@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::upgrade;
 use crate::args::{Form, Global};
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
@@ -20,6 +21,9 @@ pub(crate) struct Apply {
     /// Apply the plan with this id. Without it, the command only prints the plan and its id
     #[arg(long, value_name = "PLAN")]
     plan: Option<String>,
+    /// Return at once instead of following the rolling upgrades that the plan starts
+    #[arg(long)]
+    no_wait: bool,
 }
 
 const COLUMNS: &[Column<api::PlannedChange>] = &[
@@ -31,7 +35,7 @@ const COLUMNS: &[Column<api::PlannedChange>] = &[
 
 impl Apply {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { file, plan } = self;
+        let Self { file, plan, no_wait } = self;
         let client = Client::of(global).dry_if(plan.is_none());
         let request = api::ApplyRequest { specification: super::cluster_file::read(&file)?, plan };
         let planned = client.send(api::apply_specification(&request)).await?;
@@ -39,19 +43,24 @@ impl Apply {
         if global.output == Form::Ids {
             // The value for `--plan`.
             output::print(&format!("{plan}\n"))?;
-            return Ok(Exit::Done);
-        }
-        output::show_list(&planned, "changes", &planned.changes, COLUMNS, global)?;
-        global.hint(&if planned.applied {
-            format!("applied plan {plan}")
-        } else if planned.changes.is_empty() {
-            "nothing to change".to_owned()
         } else {
-            format!(
-                "nothing was changed yet; to apply: outlast cluster apply {} --plan {plan}",
-                file.display()
-            )
-        });
+            output::show_list(&planned, "changes", &planned.changes, COLUMNS, global)?;
+            global.hint(&if planned.applied {
+                format!("applied plan {plan}")
+            } else if planned.changes.is_empty() {
+                "nothing to change".to_owned()
+            } else {
+                format!(
+                    "nothing was changed yet; to apply: outlast cluster apply {} --plan {plan}",
+                    file.display()
+                )
+            });
+        }
+        for id in planned.upgrades.iter().filter(|_| planned.applied && !no_wait) {
+            let ended = upgrade::wait(&client, *id, global).await?;
+            upgrade::check_outcome(&ended)?;
+            global.hint(&format!("upgrade {id} is completed"));
+        }
         Ok(Exit::Done)
     }
 }

@@ -4,6 +4,7 @@
 //! A node reports itself as not ready, *then* reads the upgrade once more, and stops only if [`restart_due`] still
 //! holds. With this order, the leader never counts on a node that is about to stop.
 
+pub mod evidence;
 mod operator;
 #[cfg(test)]
 mod tests;
@@ -15,9 +16,9 @@ use engine::catalog::upgrade::{Member, Phase, Progress, Stage, Upgrade};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 
-pub use self::operator::{Request, apply_request};
+pub use self::operator::{Request, apply_request, implied_target};
+use crate::availability::{Availability, Blocker, Waivers};
 use crate::mutants;
-use crate::stop_check::{self, StopBlocker, VoterSet};
 
 /// The process of a member, as its node reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +45,20 @@ pub enum Verdict {
     Failed(String),
 }
 
+impl Verdict {
+    /// The more severe of two verdicts, or this one if they are equally severe.
+    #[must_use]
+    pub fn or_worse(self, other: Self) -> Self {
+        let severity = |verdict: &Self| match verdict {
+            Self::Healthy => 0,
+            Self::Unknown(_) => 1,
+            Self::Unhealthy(_) => 2,
+            Self::Failed(_) => 3,
+        };
+        if severity(&other) > severity(&self) { other } else { self }
+    }
+}
+
 /// The input of one step.
 #[derive(Debug, Clone, Default)]
 pub struct Observation {
@@ -53,8 +68,36 @@ pub struct Observation {
     pub processes: BTreeMap<u64, Process>,
     /// The health of the cluster and its workload.
     pub verdict: Verdict,
-    /// The quorums to preserve; none for a service.
-    pub voters: Vec<VoterSet>,
+    /// What a stop must preserve. For a service, only its own instances.
+    pub availability: Availability,
+    /// For a service, the nodes that did not respond, including those that have lost their instance.
+    pub unresponsive: BTreeSet<u64>,
+}
+
+/// The upgrade to advance. Later active ones belong to the same plan, and wait for it.
+pub fn running(upgrades: &[Upgrade]) -> Option<&Upgrade> {
+    upgrades.iter().find(|it| it.is_active()).filter(|it| !it.progress.paused)
+}
+
+/// Starts the deadlines of an upgrade that has waited for another of its plan, or cancels it if that one failed.
+pub fn leave_queue(upgrades: &[Upgrade], upgrade: &Upgrade, now: Timestamp) -> Option<Progress> {
+    let before =
+        upgrades.iter().find(|it| it.group != 0 && it.group == upgrade.group && it.id + 1 == upgrade.id)?;
+    let mut next = Some(upgrade.progress.clone()).filter(|it| it.phase() == Phase::Upgrading)?;
+    let ended = Timestamp::from(before.progress.since);
+    if before.progress.phase() != Phase::Completed {
+        enter_phase(&mut next, Phase::RollingBack, now);
+        next.failure = format!("upgrade {} of the same plan did not complete", before.id);
+    } else if Timestamp::from(next.attempt) < ended && next.batch.is_empty() {
+        enter_phase(&mut next, Phase::Upgrading, now.max(ended));
+    }
+    Some(next).filter(|it| *it != upgrade.progress)
+}
+
+/// The nodes that an upgrade of Outlast is restarting, or is about to.
+pub fn restarting(upgrades: &[Upgrade]) -> BTreeSet<NodeId> {
+    let upgrade = running(upgrades).filter(|it| it.is_cluster() && it.progress.stage() != Stage::Observe);
+    upgrade.into_iter().flat_map(Upgrade::batch).map(|it| NodeId(it.node)).collect()
 }
 
 /// The member on `node`, if its process of version `running` should stop now.
@@ -65,16 +108,17 @@ pub fn restart_due<'a>(upgrade: &'a Upgrade, node: u64, running: &str) -> Option
 }
 
 /// Checks that the current batch can stop. Repeated just before each stop, since other nodes can fail at any time.
-pub fn check_batch(upgrade: &Upgrade, voters: &[VoterSet]) -> Result<(), StopBlocker> {
-    if mutants::active("upgrade-trusts-an-old-check") {
+pub fn check_batch(upgrade: &Upgrade, availability: &Availability) -> Result<(), Blocker> {
+    // A service's batch stops with the entry that chooses it.
+    if !upgrade.is_cluster() || mutants::active("upgrade-trusts-an-old-check") {
         return Ok(());
     }
-    check_stop(upgrade, voters, &upgrade.progress.batch.iter().copied().map(NodeId).collect())
+    availability.check(&upgrade.progress.batch.iter().copied().map(NodeId).collect(), waivers(upgrade))
 }
 
-fn check_stop(upgrade: &Upgrade, voters: &[VoterSet], nodes: &BTreeSet<NodeId>) -> Result<(), StopBlocker> {
-    let mut required = voters.iter().filter(|set| set.is_redundant() || !upgrade.policy.allow_downtime);
-    required.try_for_each(|set| stop_check::check(std::slice::from_ref(set), nodes))
+/// The request that starts, resumes or reverses an upgrade must accept the loss of the hubs that exist then.
+fn waivers(upgrade: &Upgrade) -> Waivers {
+    Waivers { downtime: upgrade.policy.allow_downtime, erasure: Some(upgrade.progress.attempt.into()) }
 }
 
 /// Adds new members, drops those that are gone, and sorts them into upgrade order.
@@ -119,8 +163,9 @@ impl Controller {
             return None;
         }
         let mut step = Step { upgrade: upgrade.clone(), seen, now };
+        let lost = step.lost_member();
         update_members(&mut step.upgrade.progress, &seen.members);
-        let verdict = step.verdict();
+        let verdict = lost.map_or_else(|| step.verdict(), Verdict::Failed);
         let lasted = self.track(upgrade.progress.since.into(), &verdict, now).as_millis();
         match (upgrade.progress.stage(), verdict) {
             (_, Verdict::Failed(why)) => step.fail(&why),
@@ -175,11 +220,34 @@ impl Step<'_> {
         self.seen.processes.get(&member.node)
     }
 
-    /// Whether the member is ready on its desired version.
+    fn serves(&self, member: &Member) -> bool {
+        self.process(member).is_some_and(|it| it.is_ready && self.upgrade.is_desired(member, &it.version))
+    }
+
+    /// Whether the member is ready on its desired version, or a rollback need not wait for that.
     fn has_arrived(&self, member: &Member) -> bool {
         let is_excused = !member.upgraded && self.upgrade.baseline.unready.contains(&member.node);
-        self.process(member)
-            .is_some_and(|it| (it.is_ready || is_excused) && self.upgrade.is_desired(member, &it.version))
+        match self.process(member) {
+            Some(it) => (it.is_ready || is_excused) && self.upgrade.is_desired(member, &it.version),
+            // A release that takes machines down must leave the other domains without delay.
+            None => !member.upgraded && !self.upgrade.is_cluster(),
+        }
+    }
+
+    /// Reports an upgraded instance that was given up because its node died. The release may be the cause.
+    fn lost_member(&self) -> Option<String> {
+        let is_lost = |node| {
+            self.seen.unresponsive.contains(&node) && self.seen.members.iter().all(|it| it.node != node)
+        };
+        let lost = self.upgrade.progress.members.iter().find(|it| it.upgraded && is_lost(it.node));
+        lost.filter(|_| self.is_forward() && !mutants::active("rollout-forgets-a-dead-node")).map(went_down)
+    }
+
+    /// A single instance cannot prevent a batch. It is replaced in place, or moves once its node is chosen.
+    fn redundant(&self) -> Availability {
+        let mut availability = self.seen.availability.clone();
+        availability.services.retain(|it| it.size > 1);
+        availability
     }
 
     fn failure(&self, member: &Member) -> Option<String> {
@@ -198,7 +266,10 @@ impl Step<'_> {
         match (&self.seen.verdict, upgraded().find(|it| !self.has_arrived(it))) {
             (Verdict::Healthy | Verdict::Unknown(_), Some(member)) => match self.process(member) {
                 Some(_) => Verdict::Unhealthy(format!("the new version is not ready on {}", member.name)),
-                None => Verdict::Unknown(format!("{} does not respond", member.name)),
+                None if self.upgrade.is_cluster() => {
+                    Verdict::Unknown(format!("{} does not respond", member.name))
+                }
+                None => Verdict::Unhealthy(went_down(member)),
             },
             (verdict, _) => verdict.clone(),
         }
@@ -248,7 +319,7 @@ impl Step<'_> {
     /// As many members of the next domain as can stop together. Empty if all are done.
     fn choose_batch(&self) -> Result<Vec<u64>, String> {
         let members = &self.upgrade.progress.members;
-        let pending: Vec<&Member> = if self.is_forward() {
+        let mut pending: Vec<&Member> = if self.is_forward() {
             members.iter().filter(|it| !it.upgraded).collect()
         } else {
             // An external manager may have upgraded a node out of turn.
@@ -256,6 +327,10 @@ impl Step<'_> {
                 |member: &Member| self.process(member).is_some_and(|it| it.version != member.previous);
             members.iter().rev().filter(|it| it.upgraded || differs(it)).collect()
         };
+        if !self.upgrade.is_cluster() {
+            self.order_instances(&mut pending)?;
+        }
+        let availability = self.redundant();
         let unready = members.iter().filter(|member| self.process(member).is_none_or(|it| !it.is_ready));
         let down: Vec<u64> = unready.map(|it| it.node).collect();
         // A rollback may skip ahead, because an earlier member may be the one that endangers the quorum.
@@ -267,7 +342,7 @@ impl Step<'_> {
                 continue;
             }
             let stopping = down.iter().chain(&batch).copied().chain([member.node]).map(NodeId).collect();
-            match check_stop(&self.upgrade, &self.seen.voters, &stopping) {
+            match availability.check(&stopping, waivers(&self.upgrade)) {
                 Ok(()) => {
                     batch.push(member.node);
                     domain = Some(&member.domain);
@@ -276,6 +351,25 @@ impl Step<'_> {
             }
         }
         blocker.filter(|_| batch.is_empty()).map_or(Ok(batch), Err)
+    }
+
+    /// Instances that are down go first and alone, so that the upgrade adds no outage to theirs.
+    fn order_instances(&self, pending: &mut Vec<&Member>) -> Result<(), String> {
+        let silent = self.upgrade.progress.members.iter().find(|it| self.process(it).is_none());
+        if let Some(member) = silent.filter(|_| self.is_forward() || pending.is_empty()) {
+            return Err(format!(
+                "{} does not respond, and its instance has not been replaced yet",
+                member.name
+            ));
+        }
+        if pending.iter().any(|it| !self.serves(it))
+            && !mutants::active("rollout-starts-with-a-ready-instance")
+        {
+            pending.retain(|it| !self.serves(it));
+        }
+        // These may not come back from a rollback.
+        pending.sort_by_key(|it| !self.is_forward() && self.upgrade.baseline.unready.contains(&it.node));
+        Ok(())
     }
 
     fn await_batch(&mut self) {
@@ -290,8 +384,10 @@ impl Step<'_> {
             enter(&mut self.upgrade.progress, stage, self.now);
         }
         let cause = self.failure(&late).map_or_else(String::new, |why| format!(" ({why})"));
-        match (is_running, check_batch(&self.upgrade, &self.seen.voters)) {
-            (true, Err(_)) if !self.is_forward() => {
+        match (is_running, check_batch(&self.upgrade, &self.seen.availability)) {
+            (true, Err(_))
+                if !self.is_forward() && check_batch(&self.upgrade, &self.redundant()).is_err() =>
+            {
                 self.mark_batch(true);
                 enter(&mut self.upgrade.progress, Stage::Check, self.now);
             }
@@ -309,6 +405,10 @@ impl Step<'_> {
             (false, _) => self.wait(&format!("the process on {} is not ready yet{cause}", late.name)),
         }
     }
+}
+
+fn went_down(member: &Member) -> String {
+    format!("node {} stopped responding after it received the new version", member.name)
 }
 
 /// One bounded line, because the text is replicated and may contain process output.

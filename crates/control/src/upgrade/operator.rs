@@ -20,6 +20,25 @@ pub enum Request {
     Finalize,
 }
 
+/// The upgrade that a request without a target applies to, or the candidates if that would be a guess.
+pub fn implied_target(upgrades: &[Upgrade], request: Request) -> Result<&Upgrade, Vec<&Upgrade>> {
+    if let Some(active) = upgrades.iter().find(|it| it.is_active()) {
+        return Ok(active);
+    }
+    let last = upgrades.last().ok_or_else(Vec::new)?;
+    let is_completed = |it: &Upgrade| it.progress.phase() == Phase::Completed;
+    let is_candidate = |it: &&Upgrade| {
+        let is_replaced = upgrades.iter().any(|later| later.id > it.id && later.service == it.service);
+        match request {
+            Request::Rollback => it.holds_version() || (is_completed(it) && !it.is_cluster() && !is_replaced),
+            Request::Abort => it.holds_version(),
+            Request::Pause | Request::Resume | Request::Finalize => false,
+        }
+    };
+    let candidates: Vec<&Upgrade> = upgrades.iter().filter(is_candidate).collect();
+    if candidates.iter().all(|it| it.id == last.id) { Ok(last) } else { Err(candidates) }
+}
+
 /// The state after a request of the caller `by`, or why it does not apply. Repeating a request changes nothing.
 pub fn apply_request(
     upgrade: &Upgrade,

@@ -1,7 +1,8 @@
 //! Tests of batch order, deadlines and the health policy. The simulator covers races and quorums.
 
-use engine::catalog::upgrade::Policy;
+use engine::catalog::upgrade::{Policy, Tally};
 
+use super::evidence::{InstanceWork, baseline, judge};
 use super::*;
 
 /// A service on nodes 1 and 3 in domain `a`, and node 2 in domain `b`.
@@ -121,6 +122,45 @@ fn a_member_that_leaves_is_dropped_and_one_that_joins_is_upgraded() {
     it.run(1);
     it.seen.members[0].node = 4;
     it.seen.processes.remove(&1);
+    it.seen.processes.insert(4, it.seen.processes[&2].clone());
     assert_eq!(it.run(40), (Phase::Completed, false));
     assert_eq!(it.batches, [vec![1, 3], vec![4], vec![2]]);
+}
+
+#[test]
+fn activities_are_compared_with_the_baseline_and_with_the_previous_version() {
+    let work = |version, (succeeded, failed)| {
+        let results = [Tally::default(), Tally { received: 1, succeeded, failed }, Tally::default()];
+        InstanceWork { version, is_connected: true, results, ..InstanceWork::default() }
+    };
+    let verdict = |before, old, new| {
+        let mut upgrade = Upgrade { previous: 1, ..Upgrade::default() };
+        upgrade.baseline.workers = Some(Box::new(baseline(&[work(1, before)])));
+        judge(&upgrade, &[work(1, old), work(2, new)], 100)
+    };
+    assert_eq!(verdict((900, 0), (50, 0), (48, 2)), Verdict::Healthy);
+    assert_eq!(verdict((700, 300), (0, 0), (30, 20)), Verdict::Healthy);
+    assert_eq!(verdict((900, 0), (30, 20), (30, 20)), Verdict::Healthy);
+    assert!(matches!(verdict((900, 0), (50, 0), (30, 20)), Verdict::Unhealthy(_)));
+    assert!(matches!(verdict((400, 600), (0, 0), (1, 99)), Verdict::Unhealthy(_)));
+    assert!(matches!(verdict((900, 0), (50, 0), (0, 0)), Verdict::Unknown(_)), "they hang");
+    assert!(matches!(verdict((900, 0), (0, 50), (0, 50)), Verdict::Unknown(_)), "a dependency is down");
+}
+
+#[test]
+fn a_rollback_without_a_target_applies_only_if_no_other_upgrade_could_be_meant() {
+    let target = |history: &[(&str, Phase)]| {
+        let upgrades = (1..).zip(history).map(|(id, (service, phase))| {
+            let progress = Progress { phase: (*phase).into(), ..Progress::default() };
+            Upgrade { id, service: (*service).to_owned(), progress, ..Upgrade::default() }
+        });
+        let upgrades: Vec<Upgrade> = upgrades.collect();
+        implied_target(&upgrades, Request::Rollback).ok().map(|it| it.id)
+    };
+    let (outlast, web) = (("", Phase::AwaitingFinalize), ("web", Phase::Completed));
+    assert_eq!(target(&[web, web]), Some(2));
+    assert_eq!(target(&[outlast, ("web", Phase::Upgrading)]), Some(2));
+    assert_eq!(target(&[outlast, web]), None);
+    assert_eq!(target(&[web, outlast]), None);
+    assert_eq!(target(&[outlast, ("web", Phase::RolledBack)]), None);
 }

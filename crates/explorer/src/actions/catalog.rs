@@ -412,10 +412,8 @@ pub(super) const ACTIONS: &[Action] = &[
         label: "Pause",
         effect: "Stops no further process. A restart that has begun still finishes.",
         is_destructive: false,
-        fields: &[],
-        call: |_, _| {
-            Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Pause }).into())
-        },
+        fields: &[field("id", "Upgrade", Target)],
+        call: |_, form| control_upgrade(api::UpgradeAction::Pause, form),
         result: "upgrades",
         done: "Upgrade paused",
     },
@@ -424,10 +422,11 @@ pub(super) const ACTIONS: &[Action] = &[
         label: "Resume",
         effect: "Continues the upgrade or its rollback, with a new deadline.",
         is_destructive: false,
-        fields: &[],
-        call: |_, _| {
-            Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Resume }).into())
-        },
+        fields: &[
+            field("id", "Upgrade", Target),
+            field("erase-volatile", "Erase volatile hubs that cannot survive a restart", Flag),
+        ],
+        call: |_, form| control_upgrade(api::UpgradeAction::Resume, form),
         result: "upgrades",
         done: "Upgrade resumed",
     },
@@ -436,11 +435,11 @@ pub(super) const ACTIONS: &[Action] = &[
         label: "Roll back",
         effect: "Restores the previous version, one upgrade domain at a time.",
         is_destructive: true,
-        fields: &[],
-        call: |_, _| {
-            Ok(api::control_upgrade(&api::UpgradeActionRequest { action: api::UpgradeAction::Rollback })
-                .into())
-        },
+        fields: &[
+            field("id", "Upgrade", Target),
+            field("erase-volatile", "Erase volatile hubs that cannot survive a restart", Flag),
+        ],
+        call: |_, form| control_upgrade(api::UpgradeAction::Rollback, form),
         result: "upgrades",
         done: "Rollback started",
     },
@@ -479,6 +478,11 @@ pub(super) const ACTIONS: &[Action] = &[
         done: "Drill aborted",
     },
 ];
+
+fn control_upgrade(action: api::UpgradeAction, form: &Params) -> Result<Call> {
+    let (upgrade, erase_volatile) = (Some(form.number("id")?), form.has("erase-volatile").then_some(true));
+    Ok(api::control_upgrade(&api::UpgradeActionRequest { action, upgrade, erase_volatile }).into())
+}
 
 fn json(form: &Params, name: &str) -> Result<Option<Box<RawValue>>> {
     let parsed = form.optional(name).filter(|text| !text.trim().is_empty()).map(RawValue::from_string);

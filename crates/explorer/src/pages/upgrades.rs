@@ -13,7 +13,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
     let status = ctx.api.call(api::show_upgrade()).await?;
     let is_running =
         |it: &RollingUpgrade| matches!(it.state, UpgradeState::Upgrading | UpgradeState::RollingBack);
-    let active = status.upgrades.iter().find(|it| is_running(it) || it.state == UpgradeState::Paused);
+    let active = status.upgrades.iter().rfind(|it| is_running(it) || it.state == UpgradeState::Paused);
     let version = html! {
         dl.facts {
             (view::fact("In effect", &status.version))
@@ -62,7 +62,7 @@ fn card(ctx: &Context<'_>, it: &RollingUpgrade, has_actions: bool) -> Markup {
             (view::table(&["Upgrade domain", "Node", "State", "Previous version"], &html! { @for node in &it.nodes { (row(node)) } }))
             p.muted { "Policy: " (it.policy) }
             @if has_actions {
-                div.buttons { @for verb in &verbs { (actions::button(ctx, verb, "")) } }
+                div.buttons { @for verb in &verbs { (actions::button(ctx, verb, &it.id.to_string())) } }
             }
         }
     };

@@ -15,6 +15,7 @@ use node::catalog::layout::{Layout, VotersOf};
 use node::leases::status::LeaseStatus;
 use operations::admin::lookup::{find_hub, find_node};
 use operations::admin::{AdminError, nodes, replicas, tolerance};
+use operations::hosting;
 use runtime::auth::{Action, Resource};
 use runtime::observe::{codes, rfc3339};
 
@@ -103,7 +104,7 @@ async fn show(State(app): State<App>, NodePath(node): NodePath) -> Result<JsonBo
 
 /// Drains a node.
 ///
-/// It receives no new replicas and its existing ones move away.
+/// It receives no new replicas or service instances, and its existing ones move away.
 #[route(
     post, path = "/api/v1/nodes/{node}/drain",
     tag = "cluster", operation_id = "drainNode",
@@ -125,6 +126,11 @@ async fn drain(
             app.check_lock(AdminOp::DrainNode, &found.id.to_string(), draining.dry_run).await?;
             if !draining.force {
                 nodes::check_drain_safe(&layout, found).map_err(AdminError::from)?;
+                if let Some(why) =
+                    Box::pin(hosting::drain_blocker(app.node()?, found.id, &[found.id].into())).await?
+                {
+                    return Err(Problem::new(&codes::NODE_CANNOT_DRAIN, why));
+                }
             }
         }
         if draining.dry_run || is_draining {
@@ -192,6 +198,7 @@ async fn remove(
     nodes::check_removal_safe(&layout, found, force).map_err(AdminError::from)?;
     if !force {
         app.backup()?.check_standby_copies(found.id).await?;
+        Box::pin(hosting::check_removal(app.node()?, found)).await?;
     }
     if nodes::check_removal_safe(&layout, found, false).is_err() {
         app.note(AdminOp::ForceRemoveNode, &found.name, format!("node {}", found.id)).await?;

@@ -2,6 +2,9 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use node::worker_connections::WorkerConnection;
 
 use super::workers::Latest;
 use super::workers::retention::Liveness;
@@ -14,4 +17,6 @@ pub(super) struct Peer {
     pub(super) is_dapr: AtomicBool,
     pub(super) latest: Latest,
     pub(super) liveness: Liveness,
+    /// Set by its first call as a worker.
+    pub(super) worker: OnceLock<Arc<WorkerConnection>>,
 }

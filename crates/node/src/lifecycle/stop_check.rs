@@ -1,28 +1,17 @@
 //! Gathers the input of [`control::stop_check`] from the running replicas.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use control::Layout;
-use control::stop_check::{self, StopBlocker, VoterSet};
+use control::stop_check::{self, VoterSet};
 use engine::catalog::CATALOG;
-use engine::id::NodeId;
 
 use crate::Node;
 
-/// How long the catalog, and then the replicas, have to respond.
+/// How long the replicas have to respond.
 const RESPONSE_WAIT: Duration = Duration::from_secs(3);
 
 impl Node {
-    /// Checks that every partition, the catalog and the seed nodes keep a quorum without these nodes.
-    pub async fn check_stop(&self, stopping: &BTreeSet<NodeId>) -> Result<(), StopBlocker> {
-        let Ok(Ok(layout)) = tokio::time::timeout(RESPONSE_WAIT, Box::pin(self.layout())).await else {
-            let size = self.catalog.cached().placements.first().map_or(1, |it| it.replicas.len());
-            return Err(StopBlocker { group: "the catalog (unavailable)".to_owned(), size, remaining: 0 });
-        };
-        stop_check::check(&self.voter_sets(&layout).await, stopping)
-    }
-
     /// The voter sets of the catalog, the seed nodes and all hubs that are not deleted.
     pub async fn voter_sets(&self, layout: &Layout) -> Vec<VoterSet> {
         let groups: Vec<_> = layout.placements.iter().map(|it| (it.hub, it.partition)).collect();

@@ -421,6 +421,7 @@ pub fn summarize(layout: &Layout, wanted: &Specification, steps: &[Step]) -> Cha
         plan: name,
         applied: false,
         changes,
+        upgrades: Vec::new(),
         unnamed: unnamed.filter(|hub| !wanted.hubs.contains_key(hub)).collect(),
     }
 }

@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::agent::output::Page;
+use super::agent::workers::{WorkQuery, WorkReport};
 use super::{Agent, find_host, resources};
 
 /// Each variant of [`Call`] has its own response type.
@@ -40,6 +41,7 @@ enum Call {
     Report,
     Restart { service: String, mode: StopMode },
     Logs { service: String, after: Option<u64>, tail: u16 },
+    Work(WorkQuery),
 }
 
 /// What a node runs.
@@ -48,6 +50,9 @@ pub(super) struct HostReport {
     pub(super) enabled: bool,
     /// By service name.
     pub(super) instances: BTreeMap<String, ServiceInstance>,
+    /// New versions that are starting beside those instances.
+    #[serde(default)]
+    pub(super) successors: BTreeMap<String, ServiceInstance>,
     /// By service name, also after the instance has left.
     #[serde(default)]
     pub(super) failing: BTreeMap<String, Failing>,
@@ -89,15 +94,16 @@ impl SurveyedHost {
 }
 
 pub(super) async fn serve(agent: &Agent) {
-    let handle = |call| {
+    let handle = |call: Call| async move {
         let reply = match call {
+            Call::Work(query) => serde_json::to_value(agent.work(query).await),
             Call::Report => serde_json::to_value(agent.report()),
             Call::Restart { service, mode } => serde_json::to_value(agent.restart(&service, mode)),
             Call::Logs { service, after, tail } => {
                 serde_json::to_value(agent.output(&service, after, tail.into()))
             }
         };
-        std::future::ready(reply.ok())
+        reply.ok()
     };
     CALL.serve(agent.node.gateway(), handle).await;
 }
@@ -113,6 +119,11 @@ pub(super) async fn survey(node: &Node) -> Vec<SurveyedHost> {
         SurveyedHost { report: call(node, view.id, Call::Report).await, view }
     };
     join_all(node.service_hosts().into_iter().map(submit)).await
+}
+
+/// What the workers of a node's instance have done.
+pub(crate) async fn work(node: &Node, on: NodeId, query: WorkQuery) -> Option<WorkReport> {
+    call(node, on, Call::Work(query)).await
 }
 
 /// Restarts a node's instance, without waiting for it. False if the node has none or does not respond.

@@ -1,6 +1,7 @@
 //! Validates changes to services and proposes them. Direct operations and `cluster apply` share the rules.
 
 use api::{NewService, PlannedChange, ServiceScale, ServiceSpec, Specification};
+use engine::catalog::services::placement::exclusion;
 use engine::catalog::services::{ChangeService, SERVICES_MAX, SERVICES_SINCE, Service, ServiceAction};
 use engine::catalog::{Command, Refusal, Reply};
 use node::catalog::access::{audited, barred};
@@ -12,7 +13,6 @@ use runtime::observe::codes;
 use super::calls::survey;
 use super::{definition, error};
 use crate::admin::AdminError;
-use crate::admin::planner::Step;
 
 /// Creates a service. A deleted one of the same name keeps its versions and gets a new one.
 pub async fn create(node: &Node, new: NewService, by: &str) -> Result<Service, OperationError> {
@@ -79,9 +79,13 @@ pub async fn undelete(node: &Node, name: &str, by: &str) -> Result<Service, Oper
     propose(node, ChangeService::of(&service, ServiceAction::Undelete), by).await
 }
 
-/// The steps that bring the services to a specification.
-pub async fn plan(node: &Node, wanted: &Specification) -> Result<Vec<Step>, OperationError> {
-    let (mut services, mut steps) = (node.catalog().services().await?, Vec::new());
+/// The changes that bring `services` to a specification.
+pub(crate) async fn plan(
+    node: &Node,
+    services: &[Service],
+    wanted: &Specification,
+) -> Result<Vec<(PlannedChange, ChangeService)>, OperationError> {
+    let (mut services, mut steps) = (services.to_vec(), Vec::new());
     for (name, spec) in &wanted.services {
         let Some(command) = difference(name, services.iter().find(|it| it.name == *name), spec)? else {
             continue;
@@ -93,10 +97,11 @@ pub async fn plan(node: &Node, wanted: &Specification) -> Result<Vec<Step>, Oper
             // Counts towards the limit.
             services.push(Service::default());
         }
-        let (operation, on, detail) = command.audit_text();
+        let (operation, on, _) = command.audit_text();
+        let detail = super::difference::describe(services.iter().find(|it| it.name == *name), &command);
         let verb = operation.rules().verb.to_owned();
-        let danger = danger(&command).map(str::to_owned);
-        steps.push((PlannedChange { verb, on, detail, danger }, vec![Command::ChangeService(command)]));
+        let danger = danger(node, &command).map(str::to_owned);
+        steps.push((PlannedChange { verb, on, detail, danger }, command));
     }
     Ok(steps)
 }
@@ -135,14 +140,14 @@ fn difference(
     Ok((command.action() != ServiceAction::Update || command != unchanged).then_some(command))
 }
 
-fn danger(command: &ChangeService) -> Option<&'static str> {
+fn danger(node: &Node, command: &ChangeService) -> Option<&'static str> {
+    let placed = Service { labels: command.labels.clone(), ..Service::default() };
     if command.action() == ServiceAction::Delete || command.instances == 0 {
         Some("all instances stop")
-    } else if command.action() == ServiceAction::Update && command.definition.is_some() {
-        Some("all instances restart at once, without rollback; `outlast service upgrade` avoids that")
+    } else if node.service_hosts().iter().all(|it| exclusion(&placed, it).is_some()) {
+        Some("no active node has these labels, so no instance will run")
     } else {
-        (command.instances == 1)
-            .then_some("one instance: the service is unavailable while it restarts or moves")
+        (command.instances == 1).then_some("one instance: the service is unavailable while it restarts")
     }
 }
 

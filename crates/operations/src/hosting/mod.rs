@@ -8,11 +8,13 @@ mod agent;
 mod calls;
 mod changes;
 pub mod definition;
+mod difference;
 mod error;
 mod follower;
 mod resources;
 mod scheduler;
 mod status;
+mod stops;
 
 use std::sync::Arc;
 
@@ -20,10 +22,15 @@ use control::Layout;
 use node::jobs::JobSpec;
 use runtime::tasks::Supervisor;
 
+pub(crate) use self::agent::workers::{WorkQuery, WorkReport};
 pub use self::agent::{Agent, Endpoint, Endpoints, shim};
+pub(crate) use self::calls::work;
 pub use self::calls::{StopMode, logs, restart};
-pub use self::changes::{create, delete, plan, scale, undelete};
+pub(crate) use self::changes::plan;
+pub use self::changes::{create, delete, scale, undelete};
 pub use self::status::{describe, find, find_host, health, instances, isolation_notice, list, warnings};
+pub(crate) use self::stops::Hosts;
+pub use self::stops::{check_removal, drain_blocker};
 
 /// Separates the cause of a failure from the process's output, which may contain secrets or payloads.
 pub const LAST_OUTPUT: &str = "; last output: ";

@@ -1,14 +1,16 @@
 //! Keeps each service assigned to the right nodes. Active on the catalog leader while there are services.
 //!
-//! The leader polls the nodes, and `engine::catalog::services::placement` decides. A new leader restarts all failure
+//! The leader polls the nodes, and [`next_assignment`] decides. A new leader restarts all failure
 //! timeouts, so an instance is replaced late rather than needlessly.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::availability::next_assignment;
+use control::upgrade::restarting;
 use engine::catalog::Command;
-use engine::catalog::services::placement::{Host, HostState, choose};
+use engine::catalog::services::placement::{Host, HostState};
 use engine::catalog::services::{AssignService, Assignment, Service};
 use engine::id::NodeId;
 use futures_util::future::BoxFuture;
@@ -17,6 +19,7 @@ use node::jobs::{Job, JobError, Next};
 
 use super::calls::{SurveyedHost, survey};
 use super::status::summarize;
+use super::stops::dependable_nodes;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -57,6 +60,7 @@ impl Job for Scheduling {
         Box::pin(async {
             let node = &Arc::clone(&self.node);
             let catalog = node.catalog();
+            let _exclusive = node.instance_stops.lock().await;
             let services = catalog.unless_older(catalog.services()).await?;
             if services.iter().all(|it| it.deleted.is_some()) {
                 self.scheduler = Scheduler::default();
@@ -66,7 +70,10 @@ impl Job for Scheduling {
             let hosts = survey(node).await;
             self.export_counts(&services, &hosts);
             self.scheduler.observe(&hosts, node.platform().clock.monotonic());
-            for command in self.scheduler.plan(&services, &hosts, node.config().hosting.replace_after) {
+            let restarting = restarting(&catalog.upgrades().await?);
+            for command in
+                self.scheduler.plan(&services, &hosts, &restarting, node.config().hosting.replace_after)
+            {
                 // A refusal means that the service has changed, which starts another round.
                 catalog.propose(Command::AssignService(command)).await?;
                 catalog.announce_change();
@@ -102,6 +109,7 @@ impl Scheduler {
         &self,
         services: &[Service],
         surveyed: &[SurveyedHost],
+        restarting: &BTreeSet<NodeId>,
         replace_after: Duration,
     ) -> Vec<AssignService> {
         // Each service sees the ports and memory that earlier ones took in this round.
@@ -117,7 +125,7 @@ impl Scheduler {
                 let load = planned.iter().filter(|it| it.version_on(host.view.id).is_some()).count();
                 hosts.push(Host { node: &host.view, state, load });
             }
-            let nodes = choose(service, &hosts);
+            let nodes = next_assignment(service, &hosts, &dependable_nodes(service, surveyed), restarting);
             if nodes.iter().eq(service.assignments.iter().map(|it| &it.node)) {
                 continue;
             }

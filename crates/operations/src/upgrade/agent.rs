@@ -140,7 +140,8 @@ impl Agent {
         let wanted = if member.upgraded { &upgrade.target } else { &member.previous };
         self.binaries.stage(&upgrade.binary, wanted).await?;
         let Ok(layout) = node.layout().await else { return Ok(false) };
-        if check_batch(upgrade, &node.voter_sets(&layout).await).is_err() {
+        let availability = super::availability::gather(node, &layout, Some(upgrade)).await;
+        if !availability.is_ok_and(|it| check_batch(upgrade, &it).is_ok()) {
             return Ok(false);
         }
         // `control::upgrade` explains why this precedes the second read.

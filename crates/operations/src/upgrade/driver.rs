@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use api::UpgradeState;
 use control::Layout;
-use control::upgrade::Controller;
+use control::upgrade::{Controller, leave_queue, running};
 use engine::catalog::Command;
-use engine::catalog::upgrade::{Progress, UpdateUpgrade, Upgrade};
+use engine::catalog::upgrade::{Progress, Stage, UpdateUpgrade, Upgrade};
 use futures_util::future::BoxFuture;
 use node::catalog::access::audited;
 use node::jobs::{Job, JobError, JobSpec, Next};
@@ -31,10 +31,6 @@ pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
 
 pub(super) fn has_upgrades(layout: &Layout) -> bool {
     layout.cluster_settings.upgrades_version > 0
-}
-
-fn running(upgrades: &[Upgrade]) -> Option<&Upgrade> {
-    upgrades.iter().find(|it| it.is_active() && !it.progress.paused)
 }
 
 /// Polls only while an upgrade is running.
@@ -74,6 +70,13 @@ impl Job for Driver {
             let (node, mut controller) = (&self.node, std::mem::take(&mut self.controller));
             let upgrades = node.catalog().upgrades().await?;
             if let Some(upgrade) = running(&upgrades) {
+                if let Some(progress) = leave_queue(&upgrades, upgrade, node.now()) {
+                    store(node, upgrade, progress, BY).await?;
+                    return Ok(Next::Poll(POLL_EVERY));
+                }
+                let may_stop_instances = !upgrade.is_cluster() && upgrade.progress.stage() == Stage::Check;
+                let _exclusive =
+                    if may_stop_instances { Some(node.instance_stops.lock().await) } else { None };
                 let seen = Box::pin(observe(node, upgrade)).await?;
                 if let Some(progress) = controller.step(upgrade, &seen, node.now()) {
                     store(node, upgrade, progress, BY).await?;

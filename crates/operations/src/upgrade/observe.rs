@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::ServiceInstanceState;
 use control::Layout;
+use control::availability::InstanceSet;
 use control::upgrade::{Observation, Process, Verdict};
 use engine::catalog::services::Service;
 use engine::catalog::upgrade::{Member, Phase, Upgrade};
@@ -13,8 +14,8 @@ use node::Node;
 use partition::messages::Unavailable;
 
 use super::workload::Scope;
-use super::{agent, health};
-use crate::hosting;
+use super::{agent, availability, health};
+use crate::hosting::{self, Hosts};
 
 /// Includes the time that a node needs to hash its binary, once after each start.
 const REPORT_WAIT: Duration = Duration::from_secs(10);
@@ -22,7 +23,7 @@ const REPORT_WAIT: Duration = Duration::from_secs(10);
 pub(super) async fn observe(node: &Node, upgrade: &Upgrade) -> Result<Observation, Unavailable> {
     let layout = Box::pin(node.layout()).await?;
     let (mut seen, scope) = if upgrade.is_cluster() {
-        (of_cluster(node, &layout, upgrade).await, Scope::Cluster)
+        (of_cluster(node, &layout, upgrade).await?, Scope::Cluster)
     } else {
         let service = node
             .catalog()
@@ -37,7 +38,7 @@ pub(super) async fn observe(node: &Node, upgrade: &Upgrade) -> Result<Observatio
         seen.verdict = Box::pin(health::evaluate(node, &layout, upgrade, &scope)).await;
     }
     // The last domain has no successor whose quorum check would wait for it.
-    let degraded = seen.voters.iter().find(|set| set.healthy.len() < set.size);
+    let degraded = seen.availability.voters.iter().find(|set| set.healthy.len() < set.size);
     if let Some(set) =
         degraded.filter(|_| seen.verdict == Verdict::Healthy && upgrade.policy.max_unhealthy_percent == 0)
     {
@@ -61,13 +62,18 @@ pub(super) fn member(layout: &Layout, id: NodeId) -> Member {
     Member { node: id.0, domain: domain.unwrap_or_else(|| name.clone()), name, ..Member::default() }
 }
 
-/// The nodes and their quorums, without a verdict.
-pub(super) async fn of_cluster(node: &Node, layout: &Layout, upgrade: &Upgrade) -> Observation {
+/// The nodes and what depends on them, without a verdict.
+pub(super) async fn of_cluster(
+    node: &Node,
+    layout: &Layout,
+    upgrade: &Upgrade,
+) -> Result<Observation, Unavailable> {
     let ids = node_ids(node, layout);
     let calls: Vec<_> =
         ids.iter().map(|id| agent::submit(node, *id, agent::Question::default(), REPORT_WAIT)).collect();
     let reports = join_all(calls).await;
-    let mut seen = Observation { voters: node.voter_sets(layout).await, ..Observation::default() };
+    let availability = availability::gather(node, layout, Some(upgrade)).await?;
+    let mut seen = Observation { availability, ..Observation::default() };
     for (id, report) in ids.into_iter().zip(reports) {
         let previous = report.as_ref().map(|it| it.running.clone()).unwrap_or_default();
         seen.members.push(Member { previous, ..member(layout, id) });
@@ -78,7 +84,7 @@ pub(super) async fn of_cluster(node: &Node, layout: &Layout, upgrade: &Upgrade) 
                 .insert(id.0, Process { version: report.running, is_ready: report.is_ready, failure });
         }
     }
-    seen
+    Ok(seen)
 }
 
 /// The service's instances, without a verdict.
@@ -88,25 +94,26 @@ pub(super) async fn of_service(
     upgrade: &Upgrade,
     service: &Service,
 ) -> Observation {
-    let mut seen = Observation::default();
+    let (mut seen, hosts) = (Observation::default(), Hosts::all(node).await);
+    seen.availability
+        .services
+        .push(InstanceSet { size: service.assignments.len(), ..hosts.instance_set(service) });
+    seen.unresponsive =
+        upgrade.progress.members.iter().map(|it| it.node).filter(|it| !hosts.responds(*it)).collect();
     for assignment in &service.assignments {
         let (previous, upgraded) = (upgrade.previous.to_string(), assignment.version != upgrade.previous);
         seen.members.push(Member { previous, upgraded, ..member(layout, NodeId(assignment.node)) });
-    }
-    for instance in Box::pin(hosting::instances(node, service)).await {
-        if instance.state == ServiceInstanceState::Unknown {
-            continue;
-        }
+        let Some(instance) = hosts.newest(&service.name, assignment.node) else { continue };
         let (version, restarts) = (instance.version, instance.restarts);
-        let failure =
-            (version == instance.desired_version && restarts > upgrade.policy.max_restarts).then(|| {
-                format!(
-                    "version {version} failed {restarts} times: {}",
-                    instance.last_failure.as_deref().unwrap_or_default()
-                )
-            });
+        let failure = (version == assignment.version && restarts > upgrade.policy.max_restarts).then(|| {
+            let why = hosting::without_output(instance.last_failure.as_deref().unwrap_or_default());
+            format!(
+                "version {version} failed {restarts} times: {why}; see `outlast service logs {}`",
+                service.name
+            )
+        });
         let is_ready = instance.state == ServiceInstanceState::Ready;
-        seen.processes.insert(instance.node_id, Process { version: version.to_string(), is_ready, failure });
+        seen.processes.insert(assignment.node, Process { version: version.to_string(), is_ready, failure });
     }
     seen
 }

@@ -1,15 +1,16 @@
 //! Reads upgrades, and applies an operator's requests to them.
 
-use api::{RollingUpgrade, UpgradeAction, UpgradeStatus};
-use control::upgrade::{Request, apply_request};
+use api::{RollingUpgrade, UpgradeAction, UpgradeActionRequest, UpgradeStatus};
+use control::upgrade::{Request, apply_request, implied_target};
 use engine::catalog::upgrade::{Phase, Upgrade};
 use engine::catalog::{AdminOp, Refusal};
+use engine::id::NodeId;
 use node::{HubError, Node};
 use procedures::OperationError;
 use procedures::OperationError::Coded;
 use runtime::observe::codes;
 
-use super::{driver, observe, start, view};
+use super::{availability, driver, observe, start, view};
 use crate::admin::check_lock;
 
 /// The cluster version, any hold, and the recent rolling upgrades.
@@ -24,29 +25,57 @@ pub async fn show(node: &Node, id: u64) -> Result<RollingUpgrade, OperationError
     found.ok_or_else(|| Coded(&codes::UPGRADE_NOT_FOUND, format!("there is no upgrade {id}")))
 }
 
-/// Applies an action to the last upgrade of `service`, or else to the current upgrade.
+fn find_target<'a>(
+    upgrades: &'a [Upgrade],
+    service: Option<&str>,
+    id: Option<u32>,
+    request: Request,
+) -> Result<&'a Upgrade, OperationError> {
+    let found = if service.is_none() && id.is_none() {
+        implied_target(upgrades, request)
+    } else {
+        let of_service = |it: &Upgrade| service.is_none_or(|name| !it.is_cluster() && it.service == name);
+        upgrades.iter().rfind(|it| of_service(it) && id.is_none_or(|id| it.id == id)).ok_or_else(Vec::new)
+    };
+    found.map_err(|candidates| {
+        if candidates.is_empty() {
+            return Coded(&codes::UPGRADE_NOT_FOUND, "no current or recent upgrade matches".to_owned());
+        }
+        let titles: Vec<String> = candidates.into_iter().map(view::title).collect();
+        Coded(
+            &codes::UPGRADE_AMBIGUOUS,
+            format!("name the upgrade by its id; this could apply to {}", titles.join(" or ")),
+        )
+    })
+}
+
+/// Applies an action to the upgrade that the request or `service` names, or else to the only one that can be meant.
 pub async fn intervene(
     node: &Node,
     service: Option<&str>,
-    action: UpgradeAction,
+    body: &UpgradeActionRequest,
     by: &str,
 ) -> Result<RollingUpgrade, OperationError> {
     let upgrades = node.catalog().upgrades().await?;
-    let chosen = match service {
-        Some(name) => upgrades.iter().rfind(|it| !it.is_cluster() && it.service == name),
-        None => view::current(&upgrades),
-    };
-    let upgrade = chosen.ok_or_else(|| {
-        Coded(&codes::UPGRADE_NOT_FOUND, "there is no current or recent upgrade".to_owned())
-    })?;
-    let request = match action {
+    let request = match body.action {
         UpgradeAction::Pause => Request::Pause,
         UpgradeAction::Resume => Request::Resume,
         UpgradeAction::Rollback => Request::Rollback,
         UpgradeAction::Abort => Request::Abort,
     };
-    if request == Request::Rollback {
-        start::check_unblocked(&upgrades, upgrade)?;
+    let upgrade = find_target(&upgrades, service, body.upgrade, request)?;
+    let mut risk = None;
+    if upgrade.holds_version() && matches!(request, Request::Rollback | Request::Resume) {
+        // A resumed upgrade may restart any node, if only to roll it back.
+        let restarted =
+            upgrade.progress.members.iter().filter(|it| it.upgraded || request == Request::Resume);
+        let nodes: Vec<NodeId> = restarted.chain(upgrade.batch()).map(|it| NodeId(it.node)).collect();
+        let layout = Box::pin(node.layout()).await?;
+        risk = availability::check_erasure(node, &layout, &nodes, body.erase_volatile == Some(true))?;
+    }
+    if request == Request::Rollback && !upgrade.is_active() {
+        // The rest of its plan must end first, too.
+        start::check_unblocked(&upgrades, &Upgrade { group: 0, ..upgrade.clone() })?;
         if upgrade.progress.phase() == Phase::Completed {
             check_lock(node, AdminOp::RevertUpgrade, &upgrade.id.to_string(), Some(by)).await?;
         }
@@ -55,7 +84,8 @@ pub async fn intervene(
         // Only a finalization may end the possibility to go back.
         Box::pin(node.hold_upgrade(by)).await?;
     }
-    Ok(view::describe(&Box::pin(submit(node, upgrade.clone(), request, by)).await?))
+    let changed = Box::pin(submit(node, upgrade.clone(), request, by)).await?;
+    Ok(RollingUpgrade { risks: Vec::from_iter(risk), ..view::describe(&changed) })
 }
 
 /// Completes the upgrade of Outlast, if there is one, and lifts every hold on the cluster version.
@@ -73,7 +103,7 @@ pub async fn finalize(node: &Node, by: &str) -> Result<UpgradeStatus, OperationE
 
 /// A node may have been reverted or replaced since its turn.
 async fn check_all_upgraded(node: &Node, upgrade: &Upgrade) -> Result<(), OperationError> {
-    let seen = observe::of_cluster(node, &node.layout().await?, upgrade).await;
+    let seen = observe::of_cluster(node, &node.layout().await?, upgrade).await?;
     for member in
         upgrade.progress.members.iter().filter(|old| seen.members.iter().any(|it| it.node == old.node))
     {

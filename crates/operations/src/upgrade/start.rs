@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use api::{ClusterUpgradeRequest, RollingUpgrade, ServiceUpgradeRequest, UpgradePolicy, UpgradeState};
 use control::Layout;
+use control::stop_check::VoterSet;
 use control::upgrade::update_members;
-use engine::catalog::services::{ChangeService, ServiceAction};
-use engine::catalog::upgrade::{BeginUpgrade, Policy, UPGRADES_SINCE, Upgrade};
+use engine::catalog::services::{ChangeService, Service, ServiceAction};
+use engine::catalog::upgrade::{BeginUpgrade, EVIDENCE_SINCE, Policy, UPGRADES_SINCE, Upgrade};
 use engine::catalog::{AdminOp, Command, Refusal};
 use futures_util::future::join_all;
 use node::catalog::access::audited;
@@ -16,7 +17,7 @@ use procedures::OperationError::Coded;
 use runtime::observe::codes;
 
 use super::workload::{self, Scope};
-use super::{agent, health, observe, view};
+use super::{agent, availability, health, observe, view, workers};
 use crate::admin::convert::parse_span;
 use crate::admin::{AdminError, check_lock};
 use crate::hosting;
@@ -58,7 +59,7 @@ pub(super) fn check_unblocked(upgrades: &[Upgrade], upgrade: &Upgrade) -> Result
 }
 
 /// The next upgrade, without its target and members.
-async fn draft(
+pub(super) async fn draft(
     node: &Node,
     service: &str,
     policy: &UpgradePolicy,
@@ -99,21 +100,42 @@ pub async fn upgrade_cluster(
     }
     let layout = Box::pin(node.layout()).await?;
     inspect_binaries(node, &layout, &mut upgrade).await?;
-    let seen = observe::of_cluster(node, &layout, &upgrade).await;
+    let seen = observe::of_cluster(node, &layout, &upgrade).await?;
     if seen.members.iter().all(|it| it.previous == upgrade.target) {
         return Err(Coded(&codes::UPGRADE_BINARY_REJECTED, "every node already runs this binary".to_owned()));
     }
-    if let Some(set) = seen.voters.iter().find(|set| !set.is_redundant() && !upgrade.policy.allow_downtime) {
-        let detail = format!(
-            "{} has only {} of the 3 voters needed to stay available during a restart; add nodes or replicas, or pass \
-             --allow-downtime",
-            set.group, set.size
-        );
-        return Err(Coded(&codes::UPGRADE_UNSAFE, detail));
-    }
+    let mut risks = Box::pin(check_downtime(node, &layout, &upgrade, &seen.availability.voters)).await?;
+    let may_erase = request.erase_volatile == Some(true) || request.dry_run;
+    risks.extend(availability::check_erasure(node, &layout, &observe::node_ids(node, &layout), may_erase)?);
     update_members(&mut upgrade.progress, &seen.members);
     measure(node, &layout, &mut upgrade, &Scope::Cluster).await?;
-    begin(node, Box::new(BeginUpgrade { upgrade, change: None }), request.dry_run).await
+    begin(node, Box::new(BeginUpgrade { upgrade, change: None }), risks, request.dry_run).await
+}
+
+/// Describes the outages that no order of restarts avoids, and fails unless the policy allows them.
+async fn check_downtime(
+    node: &Node,
+    layout: &Layout,
+    upgrade: &Upgrade,
+    voters: &[VoterSet],
+) -> Result<Vec<String>, OperationError> {
+    let (_, fixed) = availability::instance_sets(node, layout).await?;
+    let group = voters.iter().find(|set| !set.is_redundant()).map(|set| {
+        format!(
+            "{} has only {} of the 3 voters needed to stay available during a restart",
+            set.group, set.size
+        )
+    });
+    let services = fixed.iter().map(|it| {
+        format!("service {} has one instance, which cannot move before its node restarts", it.service)
+    });
+    let outages: Vec<String> = group.into_iter().chain(services).collect();
+    if outages.is_empty() || upgrade.policy.allow_downtime {
+        return Ok(outages);
+    }
+    let detail =
+        format!("{}; add nodes, replicas or instances, or pass --allow-downtime", outages.join("; "));
+    Err(Coded(&codes::UPGRADE_UNSAFE, detail))
 }
 
 /// Checks that all nodes respond and have the same new binary, whose hash becomes the target.
@@ -151,7 +173,7 @@ pub async fn upgrade_service(
     let service = service.ok_or_else(|| {
         Coded(&codes::SERVICE_NOT_FOUND, format!("service {name:?} does not exist or is deleted"))
     })?;
-    let mut upgrade = draft(node, name, &request.policy, by).await?;
+    let upgrade = draft(node, name, &request.policy, by).await?;
     let current = service.definition().cloned().unwrap_or_default();
     let definition = hosting::definition::merge(&current, &request.run)?;
     if definition.hub != current.hub {
@@ -161,20 +183,49 @@ pub async fn upgrade_service(
         );
         return Err(Coded(&codes::UPGRADE_UNSAFE, detail));
     }
-    let layout = Box::pin(node.layout()).await?;
     check_lock(node, AdminOp::UpgradeService, name, (!request.dry_run).then_some(by)).await?;
-    upgrade.previous = service.current;
-    upgrade.target = service.versions.last().map_or(1, |it| it.number + 1).to_string();
-    let seen = observe::of_service(node, &layout, &upgrade, &service).await;
-    update_members(&mut upgrade.progress, &seen.members);
-    measure(node, &layout, &mut upgrade, &Scope::of(&service)).await?;
-    upgrade.baseline.unready =
-        seen.processes.iter().filter(|(_, it)| !it.is_ready).map(|(id, _)| *id).collect();
     let change = ChangeService {
         definition: Some(Box::new(definition)),
         ..ChangeService::of(&service, ServiceAction::Update)
     };
-    begin(node, Box::new(BeginUpgrade { upgrade, change: Some(change) }), request.dry_run).await
+    let command = Box::pin(prepare(node, upgrade, &service, change)).await?;
+    let workers = command.upgrade.baseline.workers.as_ref();
+    let risk =
+        workers.filter(|it| it.connected == 0 && command.upgrade.baseline.requires_workers).map(|_| {
+            format!(
+                "no worker of hub {} belongs to this service, so their failures do not count",
+                current.hub
+            )
+        });
+    begin(node, command, Vec::from_iter(risk), request.dry_run).await
+}
+
+/// Completes the draft of a service's upgrade with its members and baseline.
+pub(super) async fn prepare(
+    node: &Node,
+    mut upgrade: Upgrade,
+    service: &Service,
+    change: ChangeService,
+) -> Result<Box<BeginUpgrade>, OperationError> {
+    let layout = Box::pin(node.layout()).await?;
+    upgrade.previous = service.current;
+    upgrade.target = service.versions.last().map_or(1, |it| it.number + 1).to_string();
+    let seen = observe::of_service(node, &layout, &upgrade, service).await;
+    update_members(&mut upgrade.progress, &seen.members);
+    measure(node, &layout, &mut upgrade, &Scope::of(service)).await?;
+    upgrade.baseline.unready =
+        seen.processes.iter().filter(|(_, it)| !it.is_ready).map(|(id, _)| *id).collect();
+    // A plan may move the service to another hub, and so take the workers from this one.
+    upgrade.baseline.requires_workers &=
+        change.definition.as_ref().map(|it| &it.hub) == service.definition().map(|it| &it.hub);
+    if layout.cluster_settings.cluster_version() >= EVIDENCE_SINCE {
+        let workers = workers::baseline(node, &upgrade, service).await;
+        let foreign =
+            Box::pin(workload::blocked_elsewhere(node, &Scope::of(service), &workers.names)).await?;
+        upgrade.baseline.stuck = upgrade.baseline.stuck.saturating_sub(foreign);
+        upgrade.baseline.workers = Some(Box::new(workers));
+    }
+    Ok(Box::new(BeginUpgrade { upgrade, change: Some(change) }))
 }
 
 /// Requires good health, and records the baseline and the start time.
@@ -199,9 +250,10 @@ async fn measure(
 async fn begin(
     node: &Node,
     command: Box<BeginUpgrade>,
+    risks: Vec<String>,
     dry_run: bool,
 ) -> Result<RollingUpgrade, OperationError> {
-    let planned = view::describe(&command.upgrade);
+    let planned = RollingUpgrade { risks, ..view::describe(&command.upgrade) };
     if dry_run {
         return Ok(RollingUpgrade { state: UpgradeState::Planned, ..planned });
     }

@@ -9,7 +9,10 @@ use crate::admin::convert::time;
 
 /// The upgrade that is active, else the one that awaits finalization, else the last.
 pub(super) fn current(upgrades: &[Upgrade]) -> Option<&Upgrade> {
-    upgrades.iter().max_by_key(|it| (it.is_active(), it.holds_version(), it.id))
+    upgrades
+        .iter()
+        .find(|it| it.is_active())
+        .or_else(|| upgrades.iter().max_by_key(|it| (it.holds_version(), it.id)))
 }
 
 pub(super) fn state(upgrade: &Upgrade) -> UpgradeState {
@@ -39,7 +42,7 @@ pub(super) fn summary(upgrade: &Upgrade) -> String {
     format!("{} is {state}{}", title(upgrade), reason.map_or_else(String::new, |why| format!(": {why}")))
 }
 
-fn policy_text(upgrade: &Upgrade) -> String {
+pub(super) fn policy_text(upgrade: &Upgrade) -> String {
     let Policy { max_failed, max_stuck, max_restarts, max_unhealthy_percent, .. } = upgrade.policy;
     let policy = &upgrade.policy;
     let [observe, ready, unhealthy] =
@@ -85,6 +88,7 @@ pub(super) fn describe(upgrade: &Upgrade) -> RollingUpgrade {
         failure: optional(&progress.failure),
         nodes: progress.members.iter().map(node).collect(),
         policy: policy_text(upgrade),
+        risks: Vec::new(),
         started_by: upgrade.by.clone(),
         started_at: time(upgrade.began.into()),
         updated_at: time(progress.since.into()),

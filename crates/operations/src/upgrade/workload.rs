@@ -1,22 +1,24 @@
 //! Compares failed, held, stuck and unserved work with its state before the upgrade.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::ServiceInstanceState;
 use control::Layout;
-use control::upgrade::Verdict;
+use control::upgrade::{Verdict, evidence};
 use engine::catalog::services::Service;
-use engine::catalog::upgrade::{Baseline, Upgrade};
+use engine::catalog::upgrade::{Baseline, EVIDENCE_SINCE, Upgrade, WorkerBaseline};
 use engine::partition::StatusName;
 use engine::partition::search::{Period, Search};
+use engine::partition::view::{EntitiesFilter, EntitiesKind};
 use engine::time::Timestamp;
-use node::lists::{self, Place};
+use node::lists::{self, Detail, Place, States};
 use node::{Hub, Node};
 use partition::dispatch::NeededKind;
 use partition::messages::Unavailable;
 
+use super::workers;
 use crate::admin::warnings::of_blocked;
 use crate::hosting;
 
@@ -24,23 +26,25 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const COUNT_WITHIN: Duration = Duration::from_secs(10);
 /// Names of unserved work that a baseline stores. With more, that check is off.
 const UNSERVED_MAX: usize = 100;
+/// Held and stuck instances, and stuck entities, whose names are examined. The rest count as the service's.
+const BLOCKED_MAX: usize = 1_000;
 
 /// The hubs that an upgrade can affect.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     Cluster,
-    Hub(String),
+    Service(Box<Service>),
 }
 
 impl Scope {
     pub(super) fn of(service: &Service) -> Self {
-        Self::Hub(service.definition().map(|it| it.hub.clone()).unwrap_or_default())
+        Self::Service(Box::new(service.clone()))
     }
 
     pub(super) fn includes(&self, hub: &str) -> bool {
         match self {
             Self::Cluster => true,
-            Self::Hub(name) => name == hub,
+            Self::Service(service) => service.definition().is_some_and(|it| it.hub == hub),
         }
     }
 }
@@ -52,29 +56,108 @@ struct Sample {
     stuck: u64,
     /// Describes some of it.
     cause: String,
-    has_workers: bool,
+    /// The ids of the hubs that have workers.
+    served: Vec<u32>,
+    /// The hubs whose work waits for a first worker.
+    deserted: Vec<(u32, String)>,
     /// For a service, work that no worker runs. For Outlast, hosted services with an instance that is not ready.
-    unserved: BTreeSet<String>,
+    /// The key describes it.
+    unserved: BTreeMap<String, Option<(NeededKind, String)>>,
 }
 
 pub(super) async fn baseline(node: &Node, layout: &Layout, scope: &Scope) -> Result<Baseline, Unavailable> {
     let found = Box::pin(sample(node, layout, scope, node.now().minus(HOUR))).await?;
+    let stores_hubs = *scope == Scope::Cluster && layout.cluster_settings.cluster_version() >= EVIDENCE_SINCE;
     Ok(Baseline {
         failed_per_hour: found.failed,
         stuck: found.stuck,
-        requires_workers: (found.has_workers || *scope == Scope::Cluster)
+        requires_workers: (!found.served.is_empty() || *scope == Scope::Cluster)
             && found.unserved.len() <= UNSERVED_MAX,
-        unserved: found.unserved.into_iter().take(UNSERVED_MAX).collect(),
+        unserved: found.unserved.into_keys().take(UNSERVED_MAX).collect(),
         unready: Vec::new(),
+        workers: stores_hubs
+            .then(|| Box::new(WorkerBaseline { hubs: found.served, ..WorkerBaseline::default() })),
     })
 }
 
 pub(super) async fn evaluate(node: &Node, layout: &Layout, upgrade: &Upgrade, scope: &Scope) -> Verdict {
+    let verdict = Box::pin(judge(node, layout, upgrade, scope)).await;
+    verdict.unwrap_or_else(|why| Verdict::Unknown(format!("cannot count failed and stuck instances: {why}")))
+}
+
+async fn judge(
+    node: &Node,
+    layout: &Layout,
+    upgrade: &Upgrade,
+    scope: &Scope,
+) -> Result<Verdict, Unavailable> {
     let since = Timestamp::from(upgrade.progress.attempt);
-    match Box::pin(sample(node, layout, scope, since)).await {
-        Ok(found) => compare(upgrade, &found, node.now().since(since)),
-        Err(why) => Verdict::Unknown(format!("cannot count failed and stuck instances: {why}")),
+    let (Scope::Service(service), Some(before)) = (scope, &upgrade.baseline.workers) else {
+        let found = Box::pin(sample(node, layout, scope, since)).await?;
+        return Ok(compare(upgrade, &found, node.now().since(since)));
+    };
+    let instances = match workers::observe(node, upgrade, service).await {
+        Ok(instances) => instances,
+        Err(why) => return Ok(Verdict::Unknown(why)),
+    };
+    if before.connected == 0 && instances.iter().all(|it| !it.is_connected) {
+        return Ok(Verdict::Healthy);
     }
+    let mut found = Box::pin(sample(node, layout, scope, since)).await?;
+    let own = evidence::judge(upgrade, &instances, std::mem::take(&mut found.failed));
+    if found.stuck > 0 {
+        found.stuck =
+            found.stuck.saturating_sub(Box::pin(blocked_elsewhere(node, scope, &before.names)).await?);
+    }
+    for (text, work) in std::mem::take(&mut found.unserved) {
+        let is_own = match &work {
+            _ if upgrade.baseline.unserved.contains(&text) => false,
+            // The new version may call an activity that it has not registered.
+            None | Some((NeededKind::Activity, _)) => true,
+            Some((_, name)) if !before.names.is_empty() => {
+                before.names.iter().any(|it| it.eq_ignore_ascii_case(name))
+            }
+            Some((NeededKind::Orchestration, name)) => has_run(node, scope, name).await?,
+            Some((NeededKind::Entity, _)) => true,
+        };
+        found.unserved.extend(is_own.then_some((text, work)));
+    }
+    Ok(compare(upgrade, &found, Duration::ZERO).or_worse(own))
+}
+
+/// Whether an orchestration has ever had a worker, unlike one with a mistyped name.
+async fn has_run(node: &Node, scope: &Scope, name: &str) -> Result<bool, Unavailable> {
+    let Some(hub) = node.open_hub_list().into_iter().find(|it| scope.includes(it.name())) else {
+        return Ok(false);
+    };
+    let mut search = Search::by_status(|status, _| status != StatusName::Pending);
+    search.attributes.name = Some(name.to_owned());
+    let mut next = Some(Place::default());
+    while let Some(from) = next {
+        let (0, rest) = Box::pin(lists::count(&hub, &search, from)).await? else { return Ok(true) };
+        next = rest;
+    }
+    Ok(false)
+}
+
+/// Counts the held and stuck work in a service's hub that its workers, which accept `names`, never receive.
+pub(super) async fn blocked_elsewhere(
+    node: &Node,
+    scope: &Scope,
+    names: &[String],
+) -> Result<u64, Unavailable> {
+    let hub = node.open_hub_list().into_iter().find(|it| scope.includes(it.name()));
+    let Some(hub) = hub.filter(|_| !names.is_empty()) else { return Ok(0) };
+    let blocked = Search::by_status(|_, is_blocked| is_blocked);
+    let instances = lists::search(&hub, &blocked, Detail::Bare, Place::default(), BLOCKED_MAX).await?;
+    let filter = EntitiesFilter { kind: EntitiesKind::Stuck, ..EntitiesFilter::default() };
+    let entities = lists::entities(&hub, &filter, Place::default(), BLOCKED_MAX, States::Left).await?;
+    let all = instances
+        .items
+        .iter()
+        .map(|it| it.1.name.as_str())
+        .chain(entities.items.iter().map(|it| it.1.entity.name()));
+    Ok(all.map(|name| u64::from(!names.iter().any(|it| it.eq_ignore_ascii_case(name)))).sum())
 }
 
 fn compare(upgrade: &Upgrade, found: &Sample, elapsed: Duration) -> Verdict {
@@ -94,13 +177,20 @@ fn compare(upgrade: &Upgrade, found: &Sample, elapsed: Duration) -> Verdict {
         ));
     }
     let retired =
-        found.unserved.iter().find(|it| baseline.requires_workers && !baseline.unserved.contains(*it));
+        found.unserved.keys().find(|it| baseline.requires_workers && !baseline.unserved.contains(*it));
     let problem = if upgrade.is_cluster() {
         "has an instance that is not ready"
     } else {
         "is still in use, but no worker runs it"
     };
-    retired.map_or(Verdict::Healthy, |work| Verdict::Unhealthy(format!("{work} {problem}")))
+    let deserted = found
+        .deserted
+        .iter()
+        .find(|(id, _)| baseline.workers.as_ref().is_some_and(|it| it.hubs.contains(id)));
+    let otherwise = deserted.map_or(Verdict::Healthy, |(_, hub)| {
+        Verdict::Unknown(format!("the workers of hub {hub} have not reconnected"))
+    });
+    retired.map_or(otherwise, |work| Verdict::Unhealthy(format!("{work} {problem}")))
 }
 
 async fn sample(
@@ -122,13 +212,21 @@ async fn sample(
         }
     }
     if *scope == Scope::Cluster {
+        let reports = node.work_reports(&hubs).await;
+        for (hub, report) in hubs.iter().zip(reports) {
+            if !report.workers.is_empty() {
+                found.served.push(hub.id().0);
+            } else if !report.untaken.is_empty() {
+                found.deserted.push((hub.id().0, hub.name().to_owned()));
+            }
+        }
         for service in node.catalog().services().await? {
             if Box::pin(hosting::instances(node, &service))
                 .await
                 .iter()
                 .any(|it| it.state != ServiceInstanceState::Ready)
             {
-                found.unserved.insert(format!("service {}", service.name));
+                found.unserved.insert(format!("service {}", service.name), None);
             }
         }
     }
@@ -169,7 +267,7 @@ async fn add_unserved(
     found: &mut Sample,
 ) -> Result<(), Unavailable> {
     for report in node.work_reports(std::slice::from_ref(hub)).await {
-        found.has_workers |= !report.workers.is_empty();
+        found.served.extend((!report.workers.is_empty()).then(|| hub.id().0));
         found
             .unserved
             .extend(report.untaken.iter().map(|it| describe(it.kind.into(), &it.name, &it.version)));
@@ -188,16 +286,17 @@ async fn add_unserved(
     Ok(())
 }
 
-fn describe(kind: NeededKind, name: &str, version: &str) -> String {
+fn describe(kind: NeededKind, name: &str, version: &str) -> (String, Option<(NeededKind, String)>) {
+    let work = Some((kind, name.to_owned()));
     let kind = match kind {
         NeededKind::Orchestration => "orchestration",
         NeededKind::Activity => "activity",
         NeededKind::Entity => "entity",
     };
     if version.is_empty() {
-        format!("{kind} {name:.200}")
+        (format!("{kind} {name:.200}"), work)
     } else {
-        format!("{kind} {name:.200} version {version:.50}")
+        (format!("{kind} {name:.200} version {version:.50}"), work)
     }
 }
 
@@ -208,17 +307,17 @@ mod tests {
     #[test]
     fn only_problems_beyond_the_baseline_count() {
         let unserved = vec!["activity old".to_owned()];
-        let baseline =
-            Baseline { failed_per_hour: 60, stuck: 3, requires_workers: true, unserved, unready: Vec::new() };
+        let baseline = Baseline {
+            failed_per_hour: 60,
+            stuck: 3,
+            requires_workers: true,
+            unserved,
+            ..Baseline::default()
+        };
         let upgrade = Upgrade { baseline, ..Upgrade::default() };
         let verdict = |failed, stuck, work: &str| {
-            let found = Sample {
-                failed,
-                stuck,
-                has_workers: true,
-                unserved: [work.to_owned()].into(),
-                ..Sample::default()
-            };
+            let found =
+                Sample { failed, stuck, unserved: [(work.to_owned(), None)].into(), ..Sample::default() };
             compare(&upgrade, &found, Duration::from_secs(60))
         };
         assert_eq!(verdict(2, 3, "activity old"), Verdict::Healthy);

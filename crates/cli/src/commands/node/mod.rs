@@ -25,11 +25,11 @@ pub(crate) enum Node {
         /// Node id or name
         node: String,
     },
-    /// Move all replicas off a node, and place no new ones on it
+    /// Move all replicas and service instances off a node, and place no new ones on it
     Drain {
         /// Node id or name
         node: String,
-        /// Proceed even if some replicas have no destination and must stay
+        /// Proceed even if some replicas or instances have no destination and must stay
         #[arg(long)]
         force: bool,
         /// Check for blockers without changing anything
@@ -59,7 +59,7 @@ pub(crate) enum Node {
     Remove {
         /// Node id or name
         node: String,
-        /// Proceed even if the node is unreachable or has queued writes, which are then never delivered
+        /// Proceed even if the node is unreachable, runs a needed service instance, or has queued writes, which are then never delivered
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -72,7 +72,7 @@ pub(crate) enum Node {
         /// Maximum time to wait for the node to become empty
         #[arg(long, alias = "within", value_name = "DURATION", value_parser = duration::parse, default_value = "10m")]
         timeout: Duration,
-        /// Do not wait for writes that may be queued on the node. Use this if the node is lost
+        /// Do not wait for queued writes or service instances. Use this if the node is lost
         #[arg(long)]
         force: bool,
         #[command(flatten)]

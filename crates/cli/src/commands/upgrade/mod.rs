@@ -7,6 +7,7 @@ mod start;
 use api::{UpgradeAction, UpgradeState};
 use clap::{Args, Subcommand};
 
+pub(super) use self::progress::{check_outcome, wait};
 pub(crate) use self::start::{UpgradeCluster, UpgradeService};
 use super::consent::Consent;
 use crate::args::{Form, Global};
@@ -48,7 +49,9 @@ pub(crate) enum Upgrade {
 
 #[derive(Debug, Args)]
 pub(crate) struct Target {
-    /// Act on the last upgrade of this service, with the deployer role [default: the current upgrade]
+    /// The upgrade's id [default: the one in progress, or the latest if no other could be meant]
+    id: Option<u32>,
+    /// Act on the last upgrade of this service, with the deployer role
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
 }
@@ -60,6 +63,9 @@ pub(crate) struct Followed {
     /// Return at once instead of following the progress
     #[arg(long)]
     no_wait: bool,
+    /// Accept that restarts erase volatile hubs with fewer than three replicas
+    #[arg(long)]
+    erase_volatile: bool,
 }
 
 const FIELDS: &[Column<api::UpgradeStatus>] = &[
@@ -72,7 +78,7 @@ const FIELDS: &[Column<api::UpgradeStatus>] = &[
 impl Upgrade {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
-        let (action, Followed { target, no_wait }) = match self {
+        let (action, Followed { target, no_wait, erase_volatile }) = match self {
             Self::Status { id: None } => return show_status(api::show_upgrade(), global).await,
             Self::Status { id: Some(id) } => {
                 return progress::show(&client.send(api::show_rolling_upgrade(id)).await?, global);
@@ -83,15 +89,21 @@ impl Upgrade {
                 return show_status(api::finalize_upgrade(), global).await;
             }
             Self::Next(next) => return next.run(&client, global).await,
-            Self::Pause(target) => (UpgradeAction::Pause, Followed { target, no_wait: true }),
+            Self::Pause(target) => {
+                (UpgradeAction::Pause, Followed { target, no_wait: true, erase_volatile: false })
+            }
             Self::Resume(followed) => (UpgradeAction::Resume, followed),
             Self::Rollback(followed) => (UpgradeAction::Rollback, followed),
             Self::Abort { target, consent } => {
                 consent.check("abort the upgrade, which leaves nodes on mixed binaries or reverts a whole service at once")?;
-                (UpgradeAction::Abort, Followed { target, no_wait: true })
+                (UpgradeAction::Abort, Followed { target, no_wait: true, erase_volatile: false })
             }
         };
-        let body = api::UpgradeActionRequest { action };
+        let body = api::UpgradeActionRequest {
+            action,
+            upgrade: target.id,
+            erase_volatile: erase_volatile.then_some(true),
+        };
         let request = match &target.service {
             Some(name) => api::control_service_upgrade(name, &body),
             None => api::control_upgrade(&body),

@@ -1,4 +1,4 @@
-//! `outlast upgrade next`: the health and quorum gate for tools that restart nodes themselves.
+//! `outlast upgrade next`: the health and availability gate for tools that restart nodes themselves.
 
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,12 @@ pub(crate) struct Next {
     /// Exit with code 8 if no node may restart within this time
     #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = duration::parse)]
     timeout: Duration,
+    /// Accept an outage of partitions with fewer than three voters and of services with one instance
+    #[arg(long, requires = "node")]
+    allow_downtime: bool,
+    /// Accept that restarts erase volatile hubs with fewer than three replicas
+    #[arg(long, requires = "node")]
+    erase_volatile: bool,
 }
 
 const FIELDS: &[Column<UpgradeStep>] = &[
@@ -31,7 +37,12 @@ const FIELDS: &[Column<UpgradeStep>] = &[
 
 impl Next {
     pub(super) async fn run(self, client: &Client, global: &Global) -> Result<Exit, Failed> {
-        let (query, started) = (api::UpgradeStepQuery { node: self.node }, Instant::now());
+        let query = api::UpgradeStepQuery {
+            node: self.node,
+            allow_downtime: self.allow_downtime.then_some(true),
+            erase_volatile: self.erase_volatile.then_some(true),
+        };
+        let started = Instant::now();
         let waiting = |step: &UpgradeStep| {
             (step.action == UpgradeStepKind::Wait && started.elapsed() < self.timeout)
                 .then(|| step.detail.clone())

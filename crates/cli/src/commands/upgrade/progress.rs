@@ -49,6 +49,10 @@ pub(super) fn show(upgrade: &Document<RollingUpgrade>, global: &Global) -> Resul
 }
 
 pub(super) fn hint(upgrade: &RollingUpgrade, global: &Global) {
+    let finalize = format!(
+        "`outlast upgrade rollback {}` is possible until you run: outlast upgrade finalize",
+        upgrade.id
+    );
     global.hint(match upgrade.state {
         UpgradeState::Planned => "dry run: nothing was changed",
         UpgradeState::Upgrading | UpgradeState::RollingBack if upgrade.external => {
@@ -60,9 +64,7 @@ pub(super) fn hint(upgrade: &RollingUpgrade, global: &Global) {
         UpgradeState::Paused => {
             "continue with `outlast upgrade resume`, or go back with `outlast upgrade rollback`"
         }
-        UpgradeState::AwaitingFinalize => {
-            "`outlast upgrade rollback` is possible until you run: outlast upgrade finalize"
-        }
+        UpgradeState::AwaitingFinalize => finalize.as_str(),
         UpgradeState::Completed
         | UpgradeState::RolledBack
         | UpgradeState::Aborted
@@ -86,20 +88,39 @@ pub(super) async fn follow(
     no_wait: bool,
     global: &Global,
 ) -> Result<Exit, Failed> {
+    for risk in &started.risks {
+        global.hint(&format!("warning: {risk}"));
+    }
     if no_wait || started.external || activity(started).is_none() {
         return show(started, global);
     }
-    let id = started.id;
+    let ended = wait(client, started.id, global).await?;
+    show(&ended, global)?;
+    if (started.state, ended.state) == (UpgradeState::RollingBack, UpgradeState::RolledBack) {
+        return Ok(Exit::Done);
+    }
+    check_outcome(&ended)
+}
+
+/// Shows progress until the upgrade ends or pauses.
+pub(in crate::commands) async fn wait(
+    client: &Client,
+    id: u32,
+    global: &Global,
+) -> Result<Document<RollingUpgrade>, Failed> {
     global.hint(&format!("following upgrade {id}; it continues if you press Ctrl-C"));
     let ended = follow_job(client, || api::show_rolling_upgrade(id), activity, global).await;
-    let ended = ended.map_err(|failed| failed.after_change(format!("upgrade {id} continues")))?;
-    show(&ended, global)?;
+    ended.map_err(|failed| failed.after_change(format!("upgrade {id} continues")))
+}
+
+/// Fails unless every node runs the new version.
+pub(in crate::commands) fn check_outcome(ended: &RollingUpgrade) -> Result<Exit, Failed> {
+    let id = ended.id;
     let effect = match ended.state {
         UpgradeState::Completed | UpgradeState::AwaitingFinalize => return Ok(Exit::Done),
-        UpgradeState::RolledBack if started.state == UpgradeState::RollingBack => return Ok(Exit::Done),
         UpgradeState::RolledBack => "the previous version runs on every node",
         _ => "nodes may run different versions",
     };
-    let happened = format!("upgrade {id} was {}: {}", ended.state.as_str().replace('_', " "), reason(&ended));
+    let happened = format!("upgrade {id} was {}: {}", ended.state.as_str().replace('_', " "), reason(ended));
     Err(Failed::new(Exit::NotPassed, &codes::UPGRADE_FAILED, happened).not_happened(effect))
 }

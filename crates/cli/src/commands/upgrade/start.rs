@@ -25,7 +25,7 @@ struct Rollout {
     /// How long health may stay bad [default: 1m]
     #[arg(long, value_name = "DURATION")]
     unhealthy_timeout: Option<String>,
-    /// Orchestration instances that may fail, beyond twice the rate of the preceding hour [default: 0]
+    /// Failures tolerated beyond twice the rate before the upgrade [default: 0]
     #[arg(long, value_name = "N")]
     max_failed: Option<u32>,
     /// Instances and entities that may become held or stuck [default: 0]
@@ -86,9 +86,12 @@ pub(crate) struct UpgradeCluster {
     /// The SHA-256 hash that the new binary must have
     #[arg(long, value_name = "HASH")]
     sha256: Option<String>,
-    /// Accept that partitions with fewer than three voters are unavailable during a restart
+    /// Accept an outage of partitions with fewer than three voters and of services with one instance
     #[arg(long)]
     allow_downtime: bool,
+    /// Accept that restarts erase volatile hubs with fewer than three replicas
+    #[arg(long)]
+    erase_volatile: bool,
     #[command(flatten)]
     rollout: Rollout,
     #[command(flatten)]
@@ -97,7 +100,7 @@ pub(crate) struct UpgradeCluster {
 
 impl UpgradeCluster {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { binary, external, sha256, allow_downtime, rollout, consent } = self;
+        let Self { binary, external, sha256, allow_downtime, erase_volatile, rollout, consent } = self;
         if let Some(binary) = binary.as_ref().filter(|_| !rollout.dry_run) {
             consent.check(&format!("restart every node with {binary}"))?;
         }
@@ -107,6 +110,7 @@ impl UpgradeCluster {
             binary,
             external: Some(external),
             sha256,
+            erase_volatile: erase_volatile.then_some(true),
             policy,
             dry_run: rollout.dry_run,
         };

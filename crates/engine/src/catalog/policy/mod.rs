@@ -12,6 +12,7 @@ use super::backup::{BACKUP_SINCE, TAKEOVER_SINCE};
 use super::drills::{DRILLS_SINCE, DrillStep};
 use super::recovery::RECOVERY_SINCE;
 use super::services::{ChangeService, RESOURCES_SINCE, SERVICES_SINCE};
+use super::upgrade::EVIDENCE_SINCE;
 use super::{
     Command, CreateCredential, FENCES_SINCE, FOLLOW_WORKERS_SINCE, KEEPS_SITES_SINCE, LIMITS_SINCE, Lock,
     NodeState, REQUESTS_SINCE, RecordAuditEvent, Role, UNDELETE_DRAINED_SINCE, is_node_name,
@@ -159,7 +160,8 @@ impl Command {
                 Policy::from(it.audit_text()).needs(RESOURCES_SINCE, it.uses_resources())
             }
             Self::BeginUpgrade(it) => Policy::from(it.audit_text())
-                .needs(RESOURCES_SINCE, it.change.as_ref().is_some_and(ChangeService::uses_resources)),
+                .needs(RESOURCES_SINCE, it.change.as_ref().is_some_and(ChangeService::uses_resources))
+                .needs(EVIDENCE_SINCE, it.upgrade.group != 0 || it.upgrade.baseline.workers.is_some()),
             Self::UpdateUpgrade(it) => Policy::of(Op::UpdateUpgrade, &it.id, &it.summary),
             Self::ChangeDrills(it) => {
                 Policy::job_step(it.step.as_ref().and_then(DrillStep::audit_text), DRILLS_SINCE)

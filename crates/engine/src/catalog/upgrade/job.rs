@@ -39,6 +39,9 @@ pub struct Upgrade {
     /// Log time of the start.
     #[prost(message, required, tag = "11")]
     pub began: Moment,
+    /// If a plan began several upgrades, the id of its first; otherwise 0. They run in order.
+    #[prost(uint32, tag = "12")]
+    pub group: u32,
 }
 
 impl Row for Upgrade {}
@@ -74,7 +77,7 @@ pub struct Policy {
     /// A failure pauses the upgrade instead of rolling it back.
     #[prost(bool, tag = "9")]
     pub pause_on_failure: bool,
-    /// Exempts groups of fewer than three voters from the quorum check.
+    /// Exempts groups of fewer than three voters, and services with one instance, from the availability check.
     #[prost(bool, tag = "10")]
     pub allow_downtime: bool,
 }
@@ -97,6 +100,43 @@ pub struct Baseline {
     /// Nodes whose service instance was not ready. A rollback does not wait for them to become ready.
     #[prost(uint64, repeated, tag = "5")]
     pub unready: Vec<u64>,
+    /// Absent before [`super::EVIDENCE_SINCE`].
+    #[prost(message, optional, boxed, tag = "6")]
+    pub workers: Option<Box<WorkerBaseline>>,
+}
+
+/// The workers before the upgrade.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct WorkerBaseline {
+    /// Instances of the service that had a connected worker.
+    #[prost(uint32, tag = "1")]
+    pub connected: u32,
+    /// Its ready instances that had none.
+    #[prost(uint32, tag = "2")]
+    pub unconnected: u32,
+    /// The results of its turns, activities and entity operations, in this order.
+    #[prost(message, repeated, tag = "3")]
+    pub results: Vec<Tally>,
+    /// The orchestrations and entities that its workers accepted. Empty stands for all.
+    #[prost(string, repeated, tag = "4")]
+    pub names: Vec<String>,
+    /// For an upgrade of Outlast, the ids of the hubs that had workers.
+    #[prost(uint32, repeated, tag = "5")]
+    pub hubs: Vec<u32>,
+}
+
+/// Counts one kind of work.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Tally {
+    /// Work items that were delivered and not declined.
+    #[prost(uint64, tag = "1")]
+    pub received: u64,
+    /// Results without a failure.
+    #[prost(uint64, tag = "2")]
+    pub succeeded: u64,
+    /// Results with a failure, whether or not the work is retried.
+    #[prost(uint64, tag = "3")]
+    pub failed: u64,
 }
 
 /// The state of the upgrade's state machine.
@@ -194,7 +234,7 @@ impl Upgrade {
         self.is_cluster() && self.binary.is_empty()
     }
 
-    /// Whether it is upgrading or rolling back, even if paused. At most one upgrade is.
+    /// Whether it is upgrading or rolling back, even if paused or queued. Only the first such upgrade runs.
     pub fn is_active(&self) -> bool {
         matches!(self.progress.phase(), Phase::Upgrading | Phase::RollingBack)
     }
@@ -206,7 +246,9 @@ impl Upgrade {
 
     /// Whether it keeps `other` from becoming active.
     pub fn blocks(&self, other: &Self) -> bool {
-        self.id != other.id && (self.is_active() || (self.holds_version() && other.is_cluster()))
+        self.id != other.id
+            && (self.group == 0 || self.group != other.group)
+            && (self.is_active() || (self.holds_version() && other.is_cluster()))
     }
 
     /// Whether `version` is the one that the member should run now.

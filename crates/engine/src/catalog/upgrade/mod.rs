@@ -5,7 +5,7 @@
 
 mod job;
 
-pub use self::job::{Baseline, Member, Phase, Policy, Progress, Stage, Upgrade};
+pub use self::job::{Baseline, Member, Phase, Policy, Progress, Stage, Tally, Upgrade, WorkerBaseline};
 use super::rows::{self, AuditEventRow, audit_event_key};
 use super::services::{ChangeService, Definition};
 use super::{Outcome, RaiseClusterVersion, Refusal, Reply, State};
@@ -14,6 +14,8 @@ use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet
 
 /// First cluster version with rolling upgrades.
 pub const UPGRADES_SINCE: u32 = 5;
+/// First cluster version that stores a [`WorkerBaseline`] and queues the upgrades of a plan.
+pub const EVIDENCE_SINCE: u32 = 6;
 /// The audit verb that holds the cluster version. It is stored, so it never changes.
 pub const HOLD_VERB: &str = AdminOp::HoldUpgrade.rules().verb;
 /// Earlier upgrades that are kept when one begins.
@@ -114,7 +116,8 @@ impl State<'_> {
             service.upgrading = true;
             self.store_service(&service)?;
         }
-        for old in earlier.iter().rev().filter(|it| !it.holds_version()).skip(HISTORY_MAX) {
+        for old in earlier.iter().rev().filter(|it| !it.holds_version() && !it.is_active()).skip(HISTORY_MAX)
+        {
             self.tx.remove(key(old.id))?;
         }
         self.store_upgrade(upgrade)

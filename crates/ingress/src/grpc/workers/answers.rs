@@ -22,7 +22,7 @@ use super::parts::{Joined, PartOf, Parts};
 use super::replay_check::{self, Sender};
 use super::tokenless::{self, go, java};
 use super::wire::{ActivityAnswer, TurnAnswer};
-use super::{turn, undeliverable, unregistered};
+use super::{tally, turn, undeliverable, unregistered};
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::status;
@@ -41,6 +41,7 @@ pub(in crate::grpc) async fn complete_activity(
 ) -> Result<proto::CompleteTaskResponse, Status> {
     let (site, hub) = (call.site()?.to_owned(), call.hub().await?);
     tokenless::put_token_back(&hub, &mut answer);
+    tally::count_activity(tally::connection(&call), &answer);
     let settled = settle_activity(&hub, answer, site).await;
     worker_response(&call, &hub, settled)
 }
@@ -117,6 +118,7 @@ pub(in crate::grpc) async fn complete_turn(
 ) -> Result<proto::CompleteTaskResponse, Status> {
     let hub = call.hub().await?;
     tokenless::put_token_back(&hub, &mut answer);
+    tally::count_turn(tally::connection(&call), &answer);
     let can_hold = call.shared.node.gateway().agreed().cluster_version() >= HOLDING_SINCE;
     let is_inferred = go::find_in_turn(&hub, &call.peer.latest, &mut answer, can_hold);
     let sender = if is_inferred { Sender::Unproven(&call) } else { Sender::Unary(&call) };

@@ -25,7 +25,7 @@ use runtime::observe::codes;
 use tonic::Status;
 
 use super::answers::{QUOTED_CHARS_MAX, abandon as abandon_item, answer_with, give_up, token};
-use super::{turn, undeliverable, unregistered};
+use super::{tally, turn, undeliverable, unregistered};
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::{check, convert, status};
@@ -36,6 +36,7 @@ pub(in crate::grpc) async fn complete(
     answer: proto::EntityBatchResult,
 ) -> Result<proto::CompleteTaskResponse, Status> {
     let hub = call.hub().await?;
+    tally::count_batch(tally::connection(&call), &answer);
     let settled = settle(&call.shared, &hub, answer).await;
     super::answers::worker_response(&call, &hub, settled)
 }

@@ -23,12 +23,12 @@ use runtime::observe::codes;
 use tokio_stream::Stream;
 use tonic::Status;
 
-use super::answers;
 use super::replay_check::Sender;
 use super::result_batches::{ResultBatches, Settled};
 use super::retention::StreamEnd;
 use super::stream::{self, WorkItems};
 use super::wire::FromWorker;
+use super::{answers, tally};
 use crate::grpc::call::Call;
 use crate::grpc::serve::Shared;
 use crate::grpc::status;
@@ -53,7 +53,9 @@ pub(in crate::grpc) async fn work(call: Call, body: Incoming) -> Result<Outgoing
     let Some((opening, keeps)) = first.and_then(|first| Some((first.opening?, first.keeps))) else {
         return Err(status::invalid(&codes::METADATA_INVALID, "a worker's first message must set `opening`"));
     };
+    let on_standby = tally::connection(&call).open_stream();
     Box::pin(super::standby::until_owned(&call)).await?;
+    drop(on_standby);
     let hub = call.hub().await?;
     let site = call.site()?.to_owned();
     let shared = Arc::clone(&call.shared);
@@ -194,6 +196,7 @@ impl Work {
         self.unsettled.opened(number, answers);
         let mut results = ResultBatches::new(&self.hub, number);
         for mut answer in turns {
+            tally::count_turn(&self.items.connection, &answer);
             let signed = std::mem::take(&mut answer.completion_token);
             results.add(
                 answers::check_turn(&self.shared, &self.hub, Sender::Batched(&self.worker), &signed, answer),
@@ -201,10 +204,12 @@ impl Work {
             );
         }
         for mut answer in activities {
+            tally::count_activity(&self.items.connection, &answer);
             let signed = std::mem::take(&mut answer.completion_token);
             results.add(answers::check_activity(&self.hub, &signed, answer, self.site.clone()), signed);
         }
         for answer in batches {
+            tally::count_batch(&self.items.connection, &answer);
             results.add_entity_batch(Arc::clone(&self.shared), answer);
         }
         self.answering.extend(results.finish());

@@ -3,7 +3,7 @@
 //! - `stream`, `batched`: the published and the batched stream. `other_apps`: admission.
 //! - `retention`: running work after its stream has ended.
 //! - `result_batches`: the responses of one batched message, grouped by partition.
-//! - `answers`, `batch`: completions. `wire`: decoding. `parts`: chunked responses.
+//! - `answers`, `batch`: completions. `wire`: decoding. `parts`: chunked responses. `tally`: counts.
 //! - `turn`, `message_limit`, `undeliverable`: validation and limits.
 //! - `token_recovery`, `invalid_utf8`: responses that cannot be decoded.
 //! - `unregistered`: tasks that a worker has not registered. `replay_check`: signs of incompatible code.
@@ -27,6 +27,7 @@ mod result_batches;
 pub(super) mod retention;
 pub(super) mod standby;
 pub(super) mod stream;
+mod tally;
 pub(super) mod token_recovery;
 mod tokenless;
 mod turn;

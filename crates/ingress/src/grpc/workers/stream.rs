@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::limits::NAME_BYTES_MAX;
+use node::worker_connections::WorkerConnection;
 use outlast_proto::{Keep, durable_task as proto};
 use partition::dispatch::{Filter, Names, Past, PerKind, Worker};
 use runtime::observe::codes;
@@ -24,7 +25,7 @@ use super::dapr::work_items::DaprWorker;
 use super::other_apps::{self, AdmittedWorker};
 use super::retention::{Attachment, StreamEnd};
 use super::tokenless::Tokenless;
-use super::{dotnet, item_size, older_form};
+use super::{dotnet, item_size, older_form, tally};
 use crate::grpc::call::{Call, is_rust_sdk};
 use crate::grpc::serve::{Phase, Shared};
 use crate::grpc::status;
@@ -96,7 +97,12 @@ pub(super) async fn open(
     let mut ticker =
         tokio::time::interval(if attachment.is_proxied() { PROXIED_POLL_INTERVAL } else { POLL_INTERVAL });
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let connection = Arc::clone(tally::connection(&call));
+    let stream = connection.open_stream();
+    connection.set_filter(&worker.filter);
     Ok(WorkItems {
+        connection,
+        _stream: stream,
         attachment: Some(attachment),
         guest: AdmittedWorker { hub, worker, clock },
         tokenless,
@@ -192,6 +198,8 @@ pub(in crate::grpc) struct WorkItems {
     /// `None` once the stream is ending.
     attachment: Option<Attachment>,
     guest: AdmittedWorker,
+    pub(super) connection: Arc<WorkerConnection>,
+    _stream: Arc<()>,
     /// Set if the worker's SDK has no completion tokens.
     tokenless: Option<Tokenless>,
     dapr: Option<DaprWorker>,
@@ -231,6 +239,7 @@ impl WorkItems {
                     status::coded(&codes::UNAVAILABLE, Code::Unavailable, "the task hub has been closed");
                 return Poll::Ready(Err((gone, StreamEnd::Dismissed)));
             };
+            tally::count_delivery(&self.connection, &item);
             let item = (self.read)(item);
             let item = match (&self.tokenless, self.dapr) {
                 (None, None) => Some(item),

@@ -4,6 +4,7 @@ pub(super) mod artifact;
 mod cgroup;
 mod environment;
 mod failures;
+mod lanes;
 pub(super) mod log_file;
 mod memory;
 pub(super) mod output;
@@ -13,6 +14,7 @@ mod secrets;
 pub mod shim;
 mod supervisor;
 mod tree;
+pub(super) mod workers;
 mod workspace;
 
 use std::collections::BTreeMap;
@@ -47,6 +49,7 @@ pub struct Agent {
     records: PathBuf,
     /// By service name. An entry outlives its assignment, so that its output stays readable.
     slots: Mutex<BTreeMap<String, Slot>>,
+    work_window: Mutex<workers::Window>,
     is_shutting_down: AtomicBool,
 }
 
@@ -82,6 +85,7 @@ impl Agent {
             cgroup_root,
             records,
             slots: Mutex::default(),
+            work_window: Mutex::default(),
             is_shutting_down,
         })
     }
@@ -104,12 +108,15 @@ impl Agent {
             for service in services.iter().filter(|it| it.version_on(me).is_some() || has_log(it)) {
                 slots.entry(service.name.clone()).or_insert_with(|| self.open_slot(&service.name));
             }
+            let reserved =
+                services.iter().filter_map(|it| it.version_on(me)).map(|it| it.definition.memory_bytes);
+            let spare_memory = reserved.fold(self.memory_bytes, u64::saturating_sub);
             slots.retain(|name, slot| {
                 let service = services.iter().find(|it| it.name == *name);
                 slot.instance.log.set_purged(service.is_none());
                 slot.instance.failures().retain(service);
-                slot.instance.assign(service.and_then(|it| it.version_on(me)));
-                service.is_some() || slot.instance.status().is_some()
+                slot.instance.lanes.assign(service.and_then(|it| it.version_on(me)), spare_memory);
+                service.is_some() || slot.instance.lanes.status().is_some()
             });
         }
     }
@@ -125,13 +132,17 @@ impl Agent {
 
     pub(super) fn report(&self) -> HostReport {
         let slots = self.slots();
-        let instances = slots.iter().filter_map(|(name, slot)| Some((name.clone(), slot.instance.status()?)));
+        let instances =
+            slots.iter().filter_map(|(name, slot)| Some((name.clone(), slot.instance.lanes.status()?)));
+        let successors =
+            slots.iter().filter_map(|(name, slot)| Some((name.clone(), slot.instance.lanes.successor()?)));
         let now = self.node.platform().clock.monotonic();
         let failing = slots
             .iter()
             .filter_map(|(name, slot)| Some((name.clone(), slot.instance.failures().verdict(now)?)));
         HostReport {
             enabled: self.node.config().hosting.enabled,
+            successors: successors.collect(),
             instances: instances.collect(),
             failing: failing.collect(),
             memory_bytes: Some(self.memory_bytes),
@@ -139,7 +150,7 @@ impl Agent {
     }
 
     pub(super) fn restart(&self, service: &str, mode: StopMode) -> bool {
-        self.slots().get(service).is_some_and(|slot| slot.instance.restart(mode))
+        self.slots().get(service).is_some_and(|slot| slot.instance.lanes.restart(mode))
     }
 
     pub(super) fn output(&self, service: &str, after: Option<u64>, tail: usize) -> Page {
@@ -150,10 +161,10 @@ impl Agent {
     pub async fn shut_down(&self) {
         self.is_shutting_down.store(true, Ordering::SeqCst);
         let instances: Vec<_> = self.slots().values().map(|slot| Arc::clone(&slot.instance)).collect();
-        instances.iter().for_each(|instance| instance.assign(None));
+        instances.iter().for_each(|instance| instance.lanes.assign(None, 0));
         let stopped = async {
             for instance in &instances {
-                instance.until_stopped().await;
+                instance.lanes.until_stopped().await;
                 let log = Arc::clone(&instance.log);
                 drop(tokio::task::spawn_blocking(move || log.flush()).await);
             }

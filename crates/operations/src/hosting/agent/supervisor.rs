@@ -1,4 +1,4 @@
-//! The life cycle of one instance. A process has ended before its successor starts.
+//! The life cycle of one instance. In each of its lanes, a process has ended before the next starts.
 //!
 //! ```text
 //! pending --> starting --> ready <--> unhealthy
@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use super::environment::{self, Prepared};
 use super::failures::Failures;
+use super::lanes::{Desired, Lanes};
 use super::log_file::LogFile;
 use super::output::Output;
 use super::process::Process;
@@ -41,20 +42,11 @@ const PROBE_FAILURES_MAX: u32 = 3;
 const DISCOVERY_DELAY: Duration = Duration::from_secs(1);
 const MEMORY_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What should run. Every notification stops the current process.
-#[derive(Debug, Default)]
-struct Desired {
-    version: Option<ServiceVersion>,
-    stop: StopMode,
-}
-
 /// The state that the agent shares with a supervisor.
 #[derive(Debug)]
 pub(super) struct Instance {
     service: String,
-    desired: watch::Sender<Desired>,
-    /// `None` while nothing is assigned or running.
-    status: watch::Sender<Option<ServiceInstance>>,
+    pub(super) lanes: Lanes,
     pub(super) output: Arc<Output>,
     pub(super) log: Arc<LogFile>,
     failures: Mutex<Failures>,
@@ -69,62 +61,48 @@ impl Instance {
             node.clock().wall(),
             Some(Arc::clone(&log)),
         ));
-        Self {
-            service: service.to_owned(),
-            desired: watch::Sender::default(),
-            status: watch::Sender::default(),
-            output,
-            log,
-            failures: Mutex::default(),
-        }
+        Self { service: service.to_owned(), lanes: Lanes::default(), output, log, failures: Mutex::default() }
     }
 
     pub(super) fn failures(&self) -> MutexGuard<'_, Failures> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn assign(&self, version: Option<&ServiceVersion>) {
-        if self.desired.borrow().version.as_ref() != version {
-            self.desired.send_replace(Desired { version: version.cloned(), stop: StopMode::Graceful });
+    fn publish(&self, node: &Node, lane: usize, status: Option<ServiceInstance>) {
+        self.lanes.publish(lane, status);
+        match self.lanes.status() {
+            Some(it) => node.metrics().hosting.set_ready(&self.service, it.state == State::Ready),
+            None => node.metrics().hosting.remove(&self.service),
         }
-    }
-
-    /// Also skips any backoff. False if the instance is not assigned.
-    pub(super) fn restart(&self, stop: StopMode) -> bool {
-        self.status.send_modify(|status| status.iter_mut().for_each(|it| it.state = State::Stopping));
-        self.desired.send_if_modified(|desired| {
-            desired.stop = stop;
-            desired.version.is_some()
-        })
-    }
-
-    pub(super) fn status(&self) -> Option<ServiceInstance> {
-        self.status.borrow().clone()
-    }
-
-    pub(super) async fn until_stopped(&self) {
-        drop(self.status.subscribe().wait_for(Option::is_none).await);
     }
 }
 
 pub(super) async fn run(agent: Arc<Agent>, instance: Arc<Instance>) {
-    let (mut desired, mut previous) = (instance.desired.subscribe(), None);
+    futures_util::future::join(run_lane(&agent, &instance, 0), run_lane(&agent, &instance, 1)).await;
+}
+
+async fn run_lane(agent: &Agent, instance: &Instance, lane: usize) {
+    let (own, other) = instance.lanes.pair(lane);
+    let (mut desired, mut previous) = (own.desired.subscribe(), None);
     let workspace = Workspace::of(agent.node.config(), &instance.service);
     loop {
         let version = desired.borrow_and_update().version.clone();
-        if previous.is_some() && !agent.is_shutting_down() {
-            // The previous version stays installed, so that a rollback needs no download.
-            let kept: Vec<&ServiceVersion> =
-                version.iter().chain(version.as_ref().and(previous.as_ref())).collect();
+        let beside = other.version();
+        let is_other_stopping = beside.is_none() && other.status().is_some();
+        if previous.is_some() && !agent.is_shutting_down() && !is_other_stopping {
+            let mut kept: Vec<&ServiceVersion> = version.iter().chain(&beside).collect();
+            if !kept.is_empty() {
+                // The previous version stays installed, so that a rollback needs no download.
+                kept.extend(previous.as_ref());
+            }
             workspace.prune(&kept).await;
         }
         if let Some(version) = &version {
             let status = ServiceInstance { version: version.number, ..ServiceInstance::default() };
-            let mut supervisor = Supervisor { agent: &agent, instance: &instance, status, failures: 0 };
+            let mut supervisor = Supervisor { agent, instance, lane, status, failures: 0 };
             Box::pin(supervisor.keep_running(version, &mut desired)).await;
         } else {
-            instance.status.send_replace(None);
-            agent.node.metrics().hosting.remove(&instance.service);
+            instance.publish(&agent.node, lane, None);
             let _open = desired.changed().await;
         }
         previous = version;
@@ -144,6 +122,7 @@ async fn sample_memory(node: &Node, service: &str, shim: Option<Pid>) -> Infalli
 struct Supervisor<'a> {
     agent: &'a Agent,
     instance: &'a Instance,
+    lane: usize,
     status: ServiceInstance,
     /// Since the instance last recovered.
     failures: u32,
@@ -269,8 +248,7 @@ impl Supervisor<'_> {
 
     fn publish(&mut self, state: State) {
         self.status.state = state;
-        self.agent.node.metrics().hosting.set_ready(&self.instance.service, state == State::Ready);
-        self.instance.status.send_replace(Some(self.status.clone()));
+        self.instance.publish(&self.agent.node, self.lane, Some(self.status.clone()));
     }
 
     fn timestamp(&self) -> String {

@@ -42,6 +42,10 @@ pub(super) fn children(parent: Pid) -> Vec<Pid> {
     listed.split_whitespace().filter_map(parse_pid).collect()
 }
 
+pub(super) fn parent(pid: Pid) -> Option<Pid> {
+    parse_pid(&stat(pid, 4)?)
+}
+
 pub(super) fn descendants(root: Pid) -> Vec<Pid> {
     walk(children(root), |_| {})
 }

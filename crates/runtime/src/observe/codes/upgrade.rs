@@ -7,7 +7,7 @@ super::codes! { UPGRADE_CODES
         "Run `outlast upgrade status`. Wait for that upgrade, or end it with `outlast upgrade rollback` or `outlast upgrade finalize`."
     }
     Error UPGRADE_UNSAFE "OL-8031" "upgrade cannot proceed safely" {
-        "A node does not respond, the cluster is unhealthy, or a partition has too few voters to survive a restart."
+        "A node does not respond, the cluster is unhealthy, or a partition or service would be unavailable during a restart."
         "Nothing was changed."
         "Fix the cause in the message, check `outlast health show`, and repeat the command."
     }
@@ -35,5 +35,15 @@ super::codes! { UPGRADE_CODES
         "A file in `DATA_DIR/upgrade` is missing or damaged, another launcher uses it, or the server process was killed."
         "The node is not running. Its data is unchanged."
         "Start the node again. If that fails, install the release that the cluster runs and delete `DATA_DIR/upgrade`."
+    }
+    Error UPGRADE_AMBIGUOUS "OL-8037" "several upgrades could be meant" {
+        "No upgrade is in progress, and one other than the latest can still be rolled back."
+        "Nothing was changed."
+        "Add the id from the message, as in `outlast upgrade rollback 2`."
+    }
+    Error STOP_ERASES_HUB "OL-8038" "a restart would erase a volatile hub" {
+        "A volatile hub exists only in memory. With fewer than three replicas, it loses its quorum when one node restarts."
+        "Nothing was changed."
+        "Give the hub three replicas, or accept the loss of its data with `--erase-volatile`."
     }
 }
