@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     /// Simulate permanent quorum loss and its recovery
     #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping"])]
     recoveries: bool,
-    /// Simulate rolling upgrades
+    /// Simulate rolling upgrades of Outlast and of hosted services
     #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping", "recoveries"])]
     upgrades: bool,
     /// Simulate switchover and failover between linked clusters
@@ -110,7 +110,7 @@ impl Arguments {
         } else if self.flapping {
             &[Shape::Flapping]
         } else if self.upgrades {
-            &[Shape::Upgrade]
+            &[Shape::Upgrade, Shape::Rollout]
         } else if self.backups {
             &[Shape::Backup]
         } else if self.links {

@@ -4,7 +4,7 @@
 //! - `backup`: archivers, retention and restores around two worlds
 //! - `recovery`: quorum loss, fences and recovery jobs around one world
 //! - [`faults`], [`workloads`]: its inputs
-//! - `rolling_upgrade`: an upgrade of Outlast under faults
+//! - `rolling_upgrade`: an upgrade of Outlast under faults; `service_rollout`: the same for a hosted service
 //! - `link`: switchover and failover between two clusters
 //! - `flapping`: failover between sites whose workers come and go
 //! - [`program`], [`workers`]: orchestrations and their workers
@@ -32,6 +32,7 @@ pub mod program;
 mod recovery;
 mod rolling_upgrade;
 mod scenario;
+mod service_rollout;
 pub mod trace;
 pub mod violation;
 mod whole;

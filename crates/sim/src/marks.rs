@@ -191,6 +191,11 @@ pub const UPGRADES: &[&str] = &[
     "upgrade finalized",
     "upgrade rolled back",
     "upgrade waits for a quorum",
+    "service released",
+    "service rolled back",
+    "release killed its node",
+    "rollback spares the last ready instance",
+    "instance waits for its successor",
     "catalog leader changed during an upgrade",
 ];
 

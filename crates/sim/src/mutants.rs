@@ -28,6 +28,8 @@ impl Mutant {
             &[Shape::Link]
         } else if self.name.starts_with("upgrade-") {
             &[Shape::Upgrade]
+        } else if self.name.starts_with("rollout-") {
+            &[Shape::Rollout]
         } else if RECOVERIES.contains(&self.name) {
             &[Shape::Recovery]
         } else if self.of == "archive" || BACKUPS.contains(&self.name) {

@@ -45,6 +45,8 @@ pub enum Shape {
     Voters(u64),
     /// A rolling upgrade.
     Upgrade,
+    /// A release of a hosted service.
+    Rollout,
     /// A lease whose workers come and go.
     Flapping,
     /// Two linked clusters.
@@ -62,7 +64,7 @@ impl std::fmt::Display for Shape {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Voters(voters) => write!(f, "--voters {voters}"),
-            Self::Upgrade => f.write_str("--upgrades"),
+            Self::Upgrade | Self::Rollout => f.write_str("--upgrades"),
             Self::Flapping => f.write_str("--flapping"),
             Self::Link => f.write_str("--links"),
             Self::Cluster => f.write_str("--clusters"),
@@ -127,6 +129,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
     let play_in = |mut world: World, play: fn(&mut World) -> Result<(), Violation>| (play(&mut world), world);
     let (result, mut world) = match options.shape {
         Shape::Voters(voters) => play_in(partitions(options, voters), play),
+        Shape::Rollout => return crate::service_rollout::run(options),
         Shape::Upgrade => return crate::rolling_upgrade::run(options),
         Shape::Flapping => return crate::flapping::run(options),
         Shape::Link => return crate::link::run(options),

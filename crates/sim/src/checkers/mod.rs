@@ -28,6 +28,9 @@
 //! | UpgradeKeepsQuorum       | `rolling_upgrade` |
 //! | RollbackUntilFinalized   | `rolling_upgrade` |
 //! | UpgradeEnds              | `rolling_upgrade` |
+//! | ServiceStaysAvailable    | `service_rollout` |
+//! | OneDomainDown            | `service_rollout` |
+//! | BadReleaseIsContained    | `service_rollout` |
 //! | GrantedWhenRaised        | `grants`       |
 //! | VotersStay               | `grants`       |
 //! | ServesWhileGranted       | `serving`      |
