@@ -115,8 +115,8 @@ fn a_long_fence_rare_uploads_and_a_single_replica_fail_the_recovery_drills() {
 #[test]
 fn a_distant_store_fails_the_restore_and_switchover_drills() {
     let (store, scratch) = (Store::start(), Scratch::new());
-    // Each recovery makes more than five requests in sequence.
-    store.set_latency(Duration::from_millis(200));
+    // Each recovery makes more than ten requests in sequence.
+    store.set_latency(Duration::from_millis(50));
     let access = [
         ("AWS_ENDPOINT", &*format!("http://{}", store.address).leak()),
         ("AWS_ALLOW_HTTP", "true"),
@@ -128,7 +128,8 @@ fn a_distant_store_fails_the_restore_and_switchover_drills() {
     let [server, standby] = ["first", "second"].map(|it| Server::start_with(&scratch.join(it), settings));
     run(&server, "hub create orders --partitions 1");
     let fail = |kind: &str, checks: &[&str]| {
-        let arguments = format!("{kind} --like orders --rto 1s --plant-loss --backup-to s3://bucket/drills");
+        let arguments =
+            format!("{kind} --like orders --rto 500ms --plant-loss --backup-to s3://bucket/drills");
         let report = drill(&server, &scratch, &arguments, NOT_PASSED);
         assert_fails(&report, checks);
         assert_ne!(report["checks"][0]["measured"], "unknown", "{report:#}");
