@@ -36,9 +36,9 @@ pub(super) fn codes(status: &NodeStatus) -> Vec<&'static str> {
 }
 
 /// Keeps the findings that have another cause, such as a full disk.
-pub(super) fn drop_consequences(status: &mut NodeStatus, health: &mut ClusterHealth) {
+pub(super) fn drop_consequences(status: &mut NodeStatus, health: Option<&mut ClusterHealth>) {
     status.warnings.retain(|it| !CONSEQUENCES.contains(&it.code.as_str()));
-    for subject in &mut health.subjects {
+    for subject in health.into_iter().flat_map(|it| &mut it.subjects) {
         subject.findings.retain(|it| it.source != "outlast" || !CONSEQUENCES.contains(&it.property.as_str()));
     }
 }

@@ -38,10 +38,11 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     let nodes = nodes.ok().map(|it| it.nodes);
     let codes = status.as_ref().map(outage::codes).unwrap_or_default();
     if !codes.is_empty()
-        && let (Ok(status), Ok(health)) = (&mut status, &mut health)
+        && let Ok(status) = &mut status
     {
-        outage::drop_consequences(status, health);
-        let other = html! { (warnings_by_advice(&status.warnings)) (topology::findings(ctx, health, "")) };
+        outage::drop_consequences(status, health.as_mut().ok());
+        let findings = health.map_or_else(|it| view::problem(&it), |it| topology::findings(ctx, &it, ""));
+        let other = html! { (warnings_by_advice(&status.warnings)) (findings) };
         return outage::page(ctx, &codes, nodes.as_deref().unwrap_or_default(), &other);
     }
     let total = |statuses: &[Status]| {

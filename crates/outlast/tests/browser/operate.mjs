@@ -31,7 +31,8 @@ async function signInKeepsTheDeepLink() {
   await checkAccessibility();
   await signIn(setup.admin);
   await see("No instance matches");
-  const [{ httpOnly, secure, sameSite, path }] = await page.context().cookies();
+  const cookies = await page.context().cookies();
+  const { httpOnly, secure, sameSite, path } = cookies.find(({ name }) => name !== "outlast-zone");
   assert.deepEqual([httpOnly, secure, sameSite, path], [true, true, "Lax", "/tools/outlast/ui"]);
 }
 
@@ -55,7 +56,7 @@ async function findAFailedOrderAndRewindIt() {
 
 async function handOver() {
   await page.goto("workers");
-  await see(/Standby\s*east/);
+  await see(/Standby\s*127\.0\.0\.1:\d+.*n2\s*east/, "tr");
   await page.goto("sites");
   await follow("Hand over to east");
   await see("Preflight passed");
@@ -82,7 +83,8 @@ async function raiseAnEvent() {
 
 async function resetFromTheTimeline() {
   const before = await show("order-1");
-  await page.locator(".timeline tr", { hasText: "charge" }).getByRole("link", { name: "Reset" }).click();
+  await page.locator(".step summary", { hasText: "charge" }).click();
+  await follow("Reset to this step…");
   await see(/charge.*Runs again/, "tr");
   await see(/packed.*Delivered again/, "tr");
   await checkAccessibility();
@@ -189,6 +191,19 @@ async function everyPageIsAccessible() {
   }
 }
 
+async function drainANode() {
+  await page.goto("node?id=n3");
+  await follow("Drain");
+  await see("OL-", "form .notice");
+  await page.getByLabel("Skip the safety check").check();
+  await see("outlast node drain n3 --force");
+  await press("Drain");
+  await status("Draining");
+  await act("Resume");
+  await see("Node resumed");
+  assert.equal((await api("GET", "nodes/n3")).state, "active");
+}
+
 async function keysZoomAndALostConnection() {
   await page.goto("instances?prefix=order-1");
   for (const key of ["j", "Enter"]) await page.keyboard.press(key);
@@ -262,6 +277,7 @@ await run(
   aBulkActionContinuesInBatches,
   restoreABackup,
   everyPageIsAccessible,
+  drainANode,
   keysZoomAndALostConnection,
   formsFromElsewhereAreRefused,
   approveAnotherPersonsRequest,

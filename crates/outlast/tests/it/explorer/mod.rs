@@ -1,15 +1,16 @@
-//! The explorer in Chromium, against three real nodes. The browser's steps are in `tests/browser`.
+//! The explorer in Chromium, against real nodes. The browser's steps are in `tests/browser`.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use outlast_sdk::{ActivityContext, Context, Failure, Worker, activity, orchestration};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::program::{Program, given};
 use crate::scratch::Scratch;
-use crate::server::outlast;
+use crate::server::{Server, outlast};
 
 fn browse(script: &str, setup: &Value) {
     let mut command = Command::new(given("OUTLAST_NODE"));
@@ -69,4 +70,30 @@ fn operators_use_the_explorer_before_and_after_the_loss_of_quorum() {
         std::fs::remove_dir_all(&cluster.nodes[node].data).expect("the node has stopped");
     }
     browse("survivor.mjs", &setup);
+}
+
+#[activity]
+async fn resize(_: ActivityContext, photo: String) -> Result<u32, Failure> {
+    if photo == "photo-3117" { Err(Failure::new("DecodeError", "not a JPEG")) } else { Ok(0) }
+}
+
+#[orchestration]
+async fn album(ctx: Context, photos: u32) -> Result<u32, Failure> {
+    let calls = (0..photos).map(|number| ctx.call(resize, format!("photo-{number}")));
+    outlast_sdk::all(calls).await.into_iter().sum()
+}
+
+#[test]
+fn a_developer_finds_and_repairs_failures() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
+    let worker = runtime.block_on(async {
+        let worker = Worker::new(server.grpc()).orchestration(album).activity(resize);
+        worker.activities_max(1_000).start().expect("the address is valid")
+    });
+    server.run_json(&["instance", "start", "album", "--id", "album", "--input", "5000"]);
+    server.poll_json(&["instance", "show", "album"], |it| it["status"] == "failed");
+    runtime.block_on(worker.stop());
+    browse("investigate.mjs", &json!({ "api": server.http(), "grpc": [server.grpc()] }));
 }
