@@ -95,3 +95,15 @@ fn a_hosted_worker_finishes_orders_through_process_and_node_kills() {
     finish_orders(first(&cluster), 9..10);
     until_reported(first(&cluster), "service logs shop", &format!("shipping order 9 from {}", ALL[lost]));
 }
+
+#[test]
+fn a_failing_instance_moves_and_a_port_has_one_service_per_node() {
+    let cluster = Cluster::of_three_with(&[ENABLED, SAME_USER]);
+    let (server, script) = (first(&cluster), "[ $OUTLAST_NODE = n2 ] && exec sleep 600");
+    // Nothing listens on the port.
+    create(server, "picky --instances 1 --port 9", &["sh", "-c", script]);
+    ready_on(server, "picky", &["n2"]);
+    create(server, "rest --instances 3 --port 9", &["sleep", "600"]);
+    ready_on(server, "rest", &["n1", "n3"]);
+    until_reported(server, "service show rest", "n2 has given port 9 to service picky");
+}

@@ -55,7 +55,9 @@ fn bad_services_are_rejected_or_reported() {
 
     let failure = "exited with status 3; last output: <b>boom";
     assert!(until_reported(&server, "status", failure)["notices"].to_string().contains("OL-8007"));
-    until_it_is(|| server.get("/api/v1/health"), |health| health.contains(failure));
+    let health =
+        until_it_is(|| server.get("/api/v1/health"), |health| health.contains("exited with status 3"));
+    assert!(!health.contains("boom"), "{health}");
     let page = until_it_is(|| server.get("/ui/service?id=loop"), |page| page.contains("&lt;b&gt;boom"));
     assert!(!page.contains("<b>boom"), "{page}");
     assert!(server.get("/metrics").contains("outlast_service_failures_total{service=\"loop\"}"));
@@ -90,14 +92,42 @@ fn no_process_outlives_its_instance_shim_or_node() {
     server.kill_and_restart();
     until_ended(&orphaned);
 
-    // Only the shim can find a process in another session.
     let unwatched = process_tree(&server);
-    kill(unwatched[2]);
-    kill(process_field(unwatched[0], "PPid:").unwrap().parse().unwrap());
+    let shim = process_field(unwatched[0], "PPid:").unwrap();
+    let record =
+        || fs::read_to_string(scratch.join("data/service-processes").join(&shim)).unwrap_or_default();
+    until_it_is(record, |record| record.contains(&format!("[{},", unwatched[2])));
+    kill(shim.parse().unwrap());
     until_ended(&unwatched);
     let last = until_it_is(|| process_tree(&server), |tree| *tree != unwatched);
     assert!(server.stop().success());
     until_ended(&last);
+}
+
+#[test]
+fn a_program_can_clean_up_after_its_wrapper_has_ended() {
+    let scratch = Scratch::new();
+    let server = start(&scratch);
+    let python = given("OUTLAST_PYTHON").display().to_string();
+    let program = "from signal import *; pthread_sigmask(SIG_BLOCK, [SIGTERM, SIGUSR1]); import os; \
+                   print('pid', os.getpid()); sigwait([SIGTERM]); sigwait([SIGUSR1]); print('cleaned up')";
+    create(
+        &server,
+        "app --instances 1 --stop-timeout 1h",
+        &["sh", "-c", r#""$0" -c "$1"; exit"#, &python, program],
+    );
+    let wrapper = ready_on(&server, "app", LOCAL);
+    let pid = until(|| {
+        let logs = server.outlast(&words("service logs app")).succeeded();
+        let pid = logs.lines().find_map(|line| line.strip_prefix("local | pid ")?.parse::<u32>().ok());
+        pid.ok_or(logs)
+    });
+    run(&server, "service delete app --yes");
+    until_ended(&wrapper);
+    assert_eq!(until_reported(&server, "service show app", "stopping")["ready"], 0);
+    Program::start(Command::new("sh").args(["-c", &format!("kill -USR1 {pid}")])).succeeded();
+    until_reported(&server, "service logs app", "cleaned up");
+    ready_on(&server, "app", &[]);
 }
 
 #[test]
