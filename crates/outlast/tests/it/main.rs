@@ -15,6 +15,7 @@ mod api;
 mod backup;
 mod broken_disk;
 mod cluster;
+mod command_line;
 mod control;
 mod conventions;
 mod crash;

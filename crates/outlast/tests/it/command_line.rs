@@ -1,0 +1,84 @@
+//! Tests the command line as a newcomer types it.
+
+use serde_json::{Value, json};
+
+use crate::program::Program;
+use crate::scratch::Scratch;
+use crate::server::{Server, UNAVAILABLE, outlast};
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+#[test]
+fn a_hub_is_found_in_any_case_and_mistakes_get_usable_advice() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    let run = |line: &str| server.run_json(&words(line));
+    run("hub create --hub Orders --partitions 1");
+    run("instance start greet --id a --hub ORDERS");
+    assert_eq!(run("instance describe a --hub Orders")["status"], "pending");
+    assert_eq!(run("lease failover-timeout 5s --hub orders")["hub"], "Orders");
+    run("credential create ann --role viewer --hub orders");
+    assert_eq!(run("credential list")["credentials"][0]["hubs"], json!(["Orders"]));
+
+    let would_purge =
+        || run("instance purge a --dry-run --yes --hub orders")["instances"][0]["would_change"].clone();
+    assert_eq!(would_purge(), false);
+    let mut terminate = server.outlast(&words("instance terminate - --yes --hub orders"));
+    terminate.write_line("\u{feff}a\r");
+    terminate.close_stdin();
+    terminate.succeeded();
+    run("instance wait a --hub orders");
+    assert_eq!(would_purge(), true);
+
+    for (line, code, advice) in [
+        ("instance raise a late --hub orders", 1, "`outlast instance history a --hub Orders`"),
+        ("hub limit orders --max-work-item 3x", 2, "error: --max-work-item: "),
+        ("instance start greet --input @/no/such/file", 2, "`outlast instance start --help`"),
+    ] {
+        let output = server.outlast(&words(line)).failed_with(code);
+        assert!(output.contains(advice) && !output.contains("openapi"), "{output}");
+    }
+    let secure = server.http().replace("http:", "https:");
+    let output = Program::start(outlast().args(["status", "--server", &secure])).failed_with(UNAVAILABLE);
+    assert!(output.contains(&format!("--server {}", server.http())), "{output}");
+
+    run("hub delete --hub orders --yes");
+    run("hub undelete ORDERS");
+    run("hub create orders --partitions 1");
+    assert_eq!(run("hub show orders")["name"], "orders");
+    server.outlast(&words("hub delete ORDERS --yes")).failed_with(4);
+}
+
+#[test]
+fn a_cluster_file_declares_the_app_and_limits_of_a_hub() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    let path = scratch.join("cluster.toml");
+    let plan = ["cluster", "apply", path.to_str().unwrap()];
+    let write = |keys: &str| {
+        std::fs::write(&path, format!("locked = true\n[hubs.a]\npartitions = 1\n{keys}")).unwrap()
+    };
+    let apply = |keys: &str| {
+        write(keys);
+        let planned = server.run_json(&plan);
+        server.run_json(&[&plan[..], &["--plan", planned["plan"].as_str().unwrap()]].concat());
+        assert_eq!(server.run_json(&plan)["changes"], json!([]));
+        server.run_json(&words("hub limit a"))
+    };
+    let limits =
+        apply("app = 'shop'\nmax_work_item = '64Mi'\nactivities = { x.rate = '5/s', y.timeout = 30 }");
+    assert_eq!([&limits["max_work_item"], &limits["activities"][1]["timeout"]], ["64MiB", "30s"]);
+    assert_eq!(server.run_json(&words("lease show a"))["app"], "shop");
+
+    let limits = apply("max_work_item = 'none'\nactivities = { x.max_concurrent = 2, y = {} }");
+    assert_eq!(limits["max_work_item"], Value::Null);
+    assert_eq!(
+        limits["activities"],
+        json!([{ "name": "x", "max_concurrent": 2, "rate": null, "timeout": null }])
+    );
+
+    write("app = 'other'");
+    assert!(server.outlast(&plan).failed_with(2).contains("outlast lease handover a --app other"));
+}
