@@ -21,7 +21,11 @@ const NODE: Field = field("id", "Node", Target);
 const LINK: Field = field("id", "Task hub", Target);
 const REASON: Field = field("reason", "Reason", Text("Optional"));
 const DATA: Field = field("data", "Data (JSON)", Json);
-const POINT: Field = field("at", "Restore point", Text("latest, 10m ago or 2027-01-05T09:00:00Z"));
+const POINT: Field = field(
+    "at",
+    "Restore point (UTC, unless it has an offset)",
+    Text("latest, 10m ago or 2027-01-05T09:00:00Z"),
+);
 
 pub(super) const ACTIONS: &[Action] = &[
     Action {

@@ -109,7 +109,9 @@ impl Exposure<'_> {
             @if self.plan.nodes == 0 {
                 tr {
                     td { "Node" } td { "This node" } td { (view::badge(Tone::Bad, "All work stops")) }
-                    td { (or(&self.destruction(&ctx.session.hubs), "There is no data yet")) }
+                    td data-label="If it never returns" {
+                        (or(&self.destruction(&ctx.session.hubs), "There is no data yet"))
+                    }
                 }
             }
             @for level in &self.plan.levels {
@@ -125,7 +127,7 @@ impl Exposure<'_> {
                             @if domains.len() > DOMAINS_PER_ROW { "+" (domains.len() - DOMAINS_PER_ROW) }
                         }
                         td { (view::badge(effect.tone, &effect.service)) }
-                        td { (effect.data) }
+                        td data-label="If it never returns" { (effect.data) }
                     }
                 }
             }

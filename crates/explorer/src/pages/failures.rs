@@ -56,9 +56,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
 }
 
 fn error(cause: &Cause) -> Markup {
+    let unqualified = cause.error_type.rsplit('.').next().unwrap_or_default();
     html! {
-        @if !cause.error_type.is_empty() { strong { (clip(&cause.error_type, 100)) } ": " }
-        (value::readable(&cause.message, 400))
+        @if !unqualified.is_empty() { strong title=(cause.error_type) { (clip(unqualified, 100)) } ": " }
+        (value::readable(cause.message.trim_start_matches("*: "), 280))
     }
 }
 

@@ -13,7 +13,7 @@ const TEXTS: [(&str, &str); 5] = [
     ("id_contains", "ID contains"),
     ("name", "Name"),
     ("version", "Version"),
-    ("tag", "Tag (name or name=value)"),
+    ("tag", "Tag (name=value)"),
     ("custom_status", "Custom status contains"),
 ];
 const TIMES: [(&str, &str); 4] = [

@@ -30,7 +30,7 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
         (topology.caveats)
         @if is_draining {
             (view::notice(Tone::Active, &format!("Draining: {} left", plural(node.replicas.into(), "replica")),
-                "`outlast cluster plan` shows the next moves."))
+                "`outlast cluster plan` shows the next moves. The Services page shows what still runs here."))
         }
         section.card {
             dl.facts {

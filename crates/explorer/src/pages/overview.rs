@@ -16,6 +16,7 @@ use crate::view::format::{number, rfc3339};
 use crate::view::{self, Page, Tone};
 
 const HUBS_PER_PAGE: usize = 25;
+const UNFOLDED_BYTES_MAX: usize = 160;
 const WARNINGS_PER_GROUP: usize = 5;
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Page {
@@ -36,6 +37,9 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         trend::panel(ctx)
     );
     let nodes = nodes.ok().map(|it| it.nodes);
+    if let (Ok(status), Ok(health)) = (&status, &mut health) {
+        drop_duplicates(&status.warnings, health);
+    }
     let codes = status.as_ref().map(outage::codes).unwrap_or_default();
     if !codes.is_empty()
         && let Ok(status) = &mut status
@@ -59,10 +63,10 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
             (view::stat("Failed", &total(&[Status::Failed]), "retained"))
         }
         (view::card("Health", &health_panel(ctx, &status, &health)))
-        (trend)
         @if !names.is_empty() || linked.is_empty() {
             (view::card("Task hubs", &hub_table(ctx, &names, hubs, &rates, backup.as_ref())))
         }
+        (trend)
         (links::panel(linked))
         (view::card("If it failed now", &match &plan {
             Ok(plan) => exposure::Exposure {
@@ -147,6 +151,17 @@ fn health_panel(ctx: &Context<'_>, status: &Result<NodeStatus>, health: &Result<
     }
 }
 
+/// A hub's warnings are also health findings, but only the warning has the next step.
+fn drop_duplicates(warnings: &[api::Warning], health: &mut ClusterHealth) {
+    for subject in &mut health.subjects {
+        let prefix = subject.subject.replace('/', " ") + ":";
+        subject.findings.retain(|finding| {
+            finding.source != "outlast"
+                || !warnings.iter().any(|it| it.code == finding.property && it.detail.starts_with(&prefix))
+        });
+    }
+}
+
 /// One failure causes many warnings with the same next step.
 fn warnings_by_advice(warnings: &[api::Warning]) -> Markup {
     let mut sorted = Vec::from_iter(warnings);
@@ -155,7 +170,11 @@ fn warnings_by_advice(warnings: &[api::Warning]) -> Markup {
         @for group in sorted.chunk_by(|a, b| a.next == b.next) {
             div.notice.warning {
                 @for it in group.iter().take(WARNINGS_PER_GROUP) {
-                    strong { (view::prose(&it.detail)) " " (view::code(&it.code)) } br;
+                    @let (first, rest) = it.detail.split_once("; ").unwrap_or_default();
+                    @if rest.len() > UNFOLDED_BYTES_MAX {
+                        strong { (view::prose(first)) " " (view::code(&it.code)) }
+                        details { summary { "Details" } p { (view::prose(rest)) } }
+                    } @else { strong { (view::prose(&it.detail)) " " (view::code(&it.code)) } br; }
                 }
                 @if group.len() > WARNINGS_PER_GROUP {
                     p { (group.len() - WARNINGS_PER_GROUP) " more: " code { "outlast status" } }
@@ -210,7 +229,7 @@ fn hub_table(
                         " " (view::badge(Tone::Warning, "Frozen"))
                     }
                 }
-                td {
+                td data-label="Owner" {
                     @if let Some(owner) = hub.and_then(|hub| hub.owner.as_ref()) {
                         a href=(link("sites", "")) { (sites::party(&owner.site, &owner.app)) }
                         span.muted { " epoch " (owner.epoch) " " }
@@ -220,13 +239,13 @@ fn hub_table(
                         @if owner.unowned_since.is_some() { (view::badge(Tone::Bad, "Down")) }
                     } @else { (view::unknown()) }
                 }
-                td {
+                td data-label="Throughput" {
                     @if let Some(rate) = rate {
                         @if rate.next.is_some() { "at least " }
                         (number(rate.count)) span.muted { " finished/min" }
                     } @else { (view::unknown()) }
                 }
-                td {
+                td data-label="Backlog" {
                     a href=(link("instances", "pending,running")) {
                         (count(&[Status::Pending, Status::Running]))
                     }
@@ -237,8 +256,10 @@ fn hub_table(
                         " " a.badge.bad href=(link("failures", "stuck")) { (number(stuck)) " stuck" }
                     }
                 }
-                td { a href=(link("failures", "failed")) { (count(&[Status::Failed])) } }
-                td { a href=(link("backups", "")) { (backups::rpo(backups::of_hub(backup, name))) } }
+                td data-label="Failed" { a href=(link("failures", "failed")) { (count(&[Status::Failed])) } }
+                td data-label="Backup RPO" {
+                    a href=(link("backups", "")) { (backups::rpo(backups::of_hub(backup, name))) }
+                }
             }
         }
     };

@@ -124,7 +124,7 @@ pub(super) fn findings(ctx: &Context<'_>, health: &ClusterHealth, subject: &str)
                         p.muted { (clip(&finding.source, 40)) ": " (clip(&finding.property, 40)) }
                     }
                 }
-                td {
+                td data-label="Affects" {
                     @for (subject, _) in group.iter().take(SUBJECTS_MAX) {
                         a.tag href=(subject_url(ctx, subject)) { (subject) }
                     }

@@ -62,14 +62,15 @@ fn worker_table(ctx: &Context<'_>, list: &WorkerList) -> Markup {
                     } @else { (describe(it.state.unwrap_or(WorkerState::Unknown)).0) }
                 }
                 td { code { (address) } p.muted { (agent) } }
-                td.nowrap {
+                td.nowrap data-label="Node" {
                     @if it.node.is_empty() { "This node" }
                     @else { a href=(ctx.url("node", &[("id", &it.node)])) { (it.node) } }
                 }
-                td { (or(&it.site, "–")) } td { (or(&it.app, "–")) }
-                td { (relative(&it.connected_at, ctx.now)) }
-                td { (it.running) } td { (it.activity_slots) }
-                td {
+                td data-label="Site" { (or(&it.site, "–")) }
+                td data-label="App" { (or(&it.app, "–")) }
+                td data-label="Connected" { (relative(&it.connected_at, ctx.now)) }
+                td data-label="Running" { (it.running) } td data-label="Slots" { (it.activity_slots) }
+                td data-label="Accepts" {
                     @for name in &it.names { span.tag { (name) } }
                     @match it.name_count {
                         None => { span.muted { "Any name" } }
@@ -91,8 +92,9 @@ fn group_table(groups: &[HubWorkers]) -> Markup {
         @for it in groups {
             @let (badge, meaning) = describe(it.state);
             tr {
-                td { (badge) } td { (or(&it.site, "–")) } td { (or(&it.app, "–")) }
-                td { (it.connected) } td.muted { (meaning) }
+                td { (badge) } td data-label="Site" { (or(&it.site, "–")) }
+                td data-label="App" { (or(&it.app, "–")) }
+                td data-label="Connected" { (it.connected) } td.muted data-label="Receives" { (meaning) }
             }
         }
     };

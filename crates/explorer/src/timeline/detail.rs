@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::Chart;
 use crate::actions;
 use crate::view::format::{millis, precise};
-use crate::view::{self, fact, value};
+use crate::view::{self, fact, value, zone};
 
 impl Chart<'_> {
     /// Unless the step `is_whole`, it has shortened values and no stack trace.
@@ -65,7 +65,7 @@ impl Chart<'_> {
                     @let (tone, result) = self.result(step.kind, it.state);
                     li {
                         (view::badge(tone, result))
-                        span.muted { (precise(&it.started_at)) }
+                        span.muted title=(precise(&it.started_at)) { (zone::show(&it.started_at, "%T%.3f")) }
                         @if let Some(duration) = it.duration_ms { span { (millis(duration)) } }
                         @if let Some(failure) = &it.failure { span { (value::readable(&failure.message, 200)) } }
                     }

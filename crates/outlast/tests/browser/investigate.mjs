@@ -18,9 +18,10 @@ async function reachTheFailedStepOfAFanOutWithinFourClicks() {
   const clicks = [
     page.locator("tr", { hasText: "default" }).locator("a[href*='status=failed']"),
     page.locator(".cause a.id"),
-    page.locator(".step summary", { hasText: "Failed" }),
+    page.locator(".step summary", { hasText: /^Failed/ }),
   ];
   for (const target of clicks) await target.click();
+  await page.waitForLoadState();
   const opened = page.locator(".detail:visible");
   assert.match(await opened.innerText(), /Attempts\s*1\s*Input\s*"photo-3117"[^]*not a JPEG/);
   await see(/resize × 5,000\s*4,999 completed · 1 failed/, ".step");
