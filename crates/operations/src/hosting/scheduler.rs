@@ -39,7 +39,12 @@ impl Scheduling {
         let (metrics, before) = (&self.node.metrics().hosting, std::mem::take(&mut self.exported));
         for service in services.iter().filter(|it| it.deleted.is_none()) {
             let summary = summarize(service, services, hosts);
-            metrics.set_instances(&service.name, Some((summary.desired, summary.ready)));
+            // A crash loop is ready now and then, which would keep resetting an alert.
+            let is_looping =
+                |id: u64| hosts.iter().any(|it| it.view.id.0 == id && it.failure(service).is_some());
+            let ready = summary.instances.iter().filter(|it| it.state == api::ServiceInstanceState::Ready);
+            let ready = ready.filter(|it| !is_looping(it.node_id)).count();
+            metrics.set_instances(&service.name, Some((summary.desired, ready)));
             self.exported.push(summary.name);
         }
         for gone in before.iter().filter(|name| !self.exported.contains(name)) {

@@ -71,7 +71,9 @@ impl Agent {
         if settings.enabled {
             let delegated = cgroup::take_delegated();
             match &delegated {
-                Ok(cgroup) => tracing::info!(?cgroup, "memory limits of services are enforced by cgroups"),
+                Ok(cgroup) => {
+                    tracing::info!(cgroup = %cgroup.display(), "memory limits of services are enforced by cgroups")
+                }
                 Err(why) => tracing::info!(%why, "memory limits of services are enforced by watching usage"),
             }
             cgroup_root = delegated.ok();
