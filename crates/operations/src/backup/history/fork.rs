@@ -69,7 +69,8 @@ pub(in crate::backup) fn fork_error(hub: &str, state: &Maintenance) -> Option<Op
         let unlink = state.config.link.as_ref().map(|_| format!(", run `outlast link delete {hub}` here,"));
         format!(
             "stop this copy, or stop the other{} and take over with the backup (`outlast hub restore {hub} --replace`) \
-             or with this copy's data (`outlast hub restore {hub} --archive {own} --replace`)",
+             or with this copy's data (`outlast hub restore {hub} --archive {own} --replace`); to only read that \
+             data, run `outlast hub restore {hub} --archive {own} --as {hub}-copy`",
             unlink.unwrap_or_default()
         )
     };

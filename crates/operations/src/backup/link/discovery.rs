@@ -64,8 +64,8 @@ impl BackupService {
                 let seen = (hub.backup.generation, marker.clone());
                 if hub.backup.url == url && checked.get(&hub.id) != Some(&seen) {
                     let accepted = self.accept_link(hub, &backups.cluster).await;
-                    checked.extend(accepted.is_ok().then_some((hub.id, seen)));
-                    outcome = outcome.and(accepted);
+                    checked.extend(matches!(accepted, Ok(true)).then_some((hub.id, seen)));
+                    outcome = outcome.and(accepted.map(drop));
                 }
             }
         }
@@ -73,22 +73,26 @@ impl BackupService {
     }
 
     /// Enters the link that names this hub as its owner, or as an owner that it has superseded.
-    async fn accept_link(&self, hub: &HubView, cluster: &str) -> Result<(), OperationError> {
+    ///
+    /// Returns `false` if the records must be read again.
+    async fn accept_link(&self, hub: &HubView, cluster: &str) -> Result<bool, OperationError> {
         let url = hub.backup.url.clone();
         let bucket = self.stores.bucket(&url)?;
         // An unmounted directory must not count as one without records.
         bucket.open(&hub.backup.archive).await?;
-        let Some(record) = LinkStore::new(bucket, &hub.name).newest().await? else { return Ok(()) };
+        let Some(record) = LinkStore::new(bucket, &hub.name).newest().await? else { return Ok(true) };
         let is_owner = record.is_owned_by(cluster, hub.lineage().0) && record.state() != State::Ended;
         let was_owner = record.transfers.iter().any(|transfer| transfer.archive == hub.backup.archive);
         // A catalog recovery can keep the hub's configuration and lose its link.
         if (!is_owner && !was_owner && hub.backup.link.is_none()) || self.stores.has_lost_fork(hub).await {
             let has_forked = self.node.catalog().backups().await?.branches.contains(&hub.backup.archive);
-            return if has_forked { Box::pin(self.dispute_receipt(hub)).await } else { Ok(()) };
+            return if has_forked { Box::pin(self.dispute_receipt(hub)).await } else { Ok(true) };
         }
         let own = if record.state() == State::Joining { self.node.config().link.lease_ms() } else { 0 };
         let config = LinkConfig { cluster: cluster.to_owned(), lease_ms: record.lease_ms.max(own) };
         let join = JoinLink { url, config, observed: observed(&record), owned: hub.id.0 };
-        self.step_link(&LinkRow { hub: hub.name.clone(), ..LinkRow::default() }, LinkStep::Join(join)).await
+        self.step_link(&LinkRow { hub: hub.name.clone(), ..LinkRow::default() }, LinkStep::Join(join))
+            .await?;
+        Ok(true)
     }
 }

@@ -148,18 +148,25 @@ impl BackupService {
     }
 
     /// Runs on a copy of the owner that a fork has frozen. A receipt that the other copy has completed lacks its writes.
-    pub(super) async fn dispute_receipt(&self, view: &HubView) -> Result<(), OperationError> {
+    ///
+    /// Returns `false` if it must be repeated.
+    pub(super) async fn dispute_receipt(&self, view: &HubView) -> Result<bool, OperationError> {
         let (lineage, mut url) = (view.lineage().0, view.backup.url.clone());
         for _ in 0..MOVES_MAX {
             let store = self.stores.link_store_at(&url, &view.name)?;
             let Some(newest) = store.newest().await? else { break };
             if let Some(revised) = newest.revise(lineage, None) {
-                store.append(&revised).await?;
+                return Ok(store.append(&revised).await?);
             }
-            let Some(moved) = newest.moved else { break };
+            let Some(moved) = newest.moved else {
+                return Ok(newest
+                    .transfers
+                    .iter()
+                    .all(|it| it.from_lineage != lineage || it.reported().is_some()));
+            };
             url = moved.url;
         }
-        Ok(())
+        Ok(true)
     }
 
     async fn applied_beyond(

@@ -71,7 +71,7 @@ impl BackupService {
             let why = format!(
                 "task hub {name:?} is linked; run `outlast link delete {name}` first, or restore it under another name with --as"
             );
-            return Err(OperationError::Coded(&runtime::observe::codes::LINK_REFUSED, why));
+            return Err(OperationError::Coded(&codes::LINK_REFUSED, why));
         }
         let replaced = Self::check_target(target, &layout)?;
         let source = &point.descriptor;
