@@ -205,6 +205,13 @@ impl Attempt<'_> {
         {
             return Ok(true);
         }
+        // The store was lost during this side's promotion, which has a claim but no history record.
+        if newest.founding().is_some()
+            && history.head().lineage < newest.lineage
+            && !history.is_taken_over_since(&newest.archive)
+        {
+            return Ok(true);
+        }
         if history.head().cluster != *me || history.claim.is_some() {
             return self.yield_to_standby(view.as_ref(), newest.next_lineage()).await;
         }
