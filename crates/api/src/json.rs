@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 
-/// Replaces the `\uXXXX` escapes of printable characters in JSON text, or in the start of one.
+/// Replaces the `\u` escapes of printable characters in JSON text, or in the start of one.
 ///
 /// The value, its key order and its numbers stay the same. Control characters, and those that reorder or break
 /// a line, stay escaped.

@@ -30,6 +30,12 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
         section.card {
             (status_tabs(ctx, hub.as_ref().ok().filter(|_| !filters::is_narrowed(&ctx.params))))
             (list.as_ref().map_or_else(|problem| view::problem(problem), |list| results(ctx, list)))
+            @if sort(ctx) == InstanceSort::Newest && list.as_ref().is_err_and(|it| it.status == 504) {
+                p {
+                    "Sorting a large hub is slow until an upgrade is finalized and the hub is indexed. "
+                    a href=(ctx.url_with("instances", &[("sort", "id"), ("cursor", "")])) { "List by ID instead" }
+                }
+            }
         }
         (filters::command("list", &ctx.params).option("sort", sort(ctx).as_str()))
     };
