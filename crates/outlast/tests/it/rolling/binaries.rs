@@ -127,8 +127,16 @@ fn the_launcher_reverts_a_hung_binary_and_keeps_a_finalized_one() {
     });
     assert!(!runs_next(&data));
 
-    start(&server, 2, &format!("{UPGRADE} --allow-downtime --binary next"));
+    server.run_json(&["hub", "create", "cache", "--volatile", "--partitions", "1"]);
+    eventually(
+        &server,
+        &format!("{UPGRADE} --allow-downtime --binary exits"),
+        5,
+        "erases volatile hub cache",
+    );
+    start(&server, 2, &format!("{UPGRADE} --allow-downtime --erase-volatile --binary next"));
     ends_as(&server, 2, "awaiting_finalize");
+    eventually(&server, "upgrade rollback 2", 5, "erases volatile hub cache");
     eventually(&server, "upgrade finalize --yes", 0, "completed");
     eventually(&server, "upgrade rollback", 1, "was finalized");
     server.kill();

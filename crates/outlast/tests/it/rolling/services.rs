@@ -9,7 +9,7 @@ use crate::scratch::Scratch;
 use crate::server::{NOT_PASSED, Server, Settings};
 use crate::until::{until, until_it_is};
 
-const HOSTING: Settings =
+pub(super) const HOSTING: Settings =
     &[("OUTLAST_HOSTING__ENABLED", "true"), ("OUTLAST_HOSTING__ALLOW_SAME_USER", "true")];
 
 /// Waits until three instances are ready on a version, and returns their process ids in node order.
@@ -78,7 +78,11 @@ fn a_worker_that_fails_retires_or_cannot_replay_orchestrations_is_rolled_back() 
     server.run_json(&create);
     poll(server, "instance show open", |it| it["status"] == "running");
 
-    let retire = words("service upgrade app --env RELEASE=retiring --observe 1h --unhealthy-timeout 3s");
+    // No timeout could tell these releases from a slow start.
+    let until_unhealthy = |id: u32, cause: &str| {
+        poll(server, &format!("upgrade status {id}"), |it| it["detail"].to_string().contains(cause));
+    };
+    let retire = words("service upgrade app --env RELEASE=retiring --observe 1h --unhealthy-timeout 1s");
     let error = server.outlast(&retire).failed_with(NOT_PASSED);
     assert!(error.contains("orchestration waits is still in use"), "{error}");
 
@@ -94,11 +98,20 @@ fn a_worker_that_fails_retires_or_cannot_replay_orchestrations_is_rolled_back() 
     start(
         server,
         3,
-        "service upgrade app --no-wait --env RELEASE=incompatible --observe 1h --unhealthy-timeout 3s",
+        "service upgrade app --no-wait --env RELEASE=incompatible --observe 1h --unhealthy-timeout 1h",
     );
     poll(server, "upgrade status 3", |it| it["nodes"][0]["state"] == "observing");
     server.run_json(&words("instance raise open go"));
-    let failure = ends_as(server, 3, "rolled_back");
-    assert!(failure.contains("1 instance is held"), "{failure}");
+    until_unhealthy(3, "1 instance is held");
+    server.run_json(&words("upgrade rollback"));
     poll(server, "instance show open", |it| it["status"] == "completed");
+
+    start(
+        server,
+        4,
+        "service upgrade app --no-wait --env RELEASE=unpaid --observe 1h --unhealthy-timeout 1h",
+    );
+    poll(server, "upgrade status 4", |it| it["nodes"][0]["state"] == "observing");
+    server.run_json(&words("instance start order"));
+    until_unhealthy(4, "3 of 3 activities failed");
 }

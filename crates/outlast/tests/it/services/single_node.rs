@@ -171,8 +171,9 @@ fn a_declared_service_runs_and_is_restored_stopped() {
     let server = start(&scratch);
     let [file, store] = ["cluster.toml", "store"].map(|name| scratch.join(name).display().to_string());
     for seconds in [600, 601] {
-        let text =
-            format!("[hubs.orders]\n[services.idle]\ninstances = -1\nrun.command = ['sleep', '{seconds}']");
+        let text = format!(
+            "[hubs.orders]\n[services.idle]\nupgrade.observe = '0s'\ninstances = -1\nrun.command = ['sleep', '{seconds}']"
+        );
         fs::write(&file, text).unwrap();
         let plan = server.run_json(&["cluster", "apply", &file]);
         server.run_json(&["cluster", "apply", &file, "--plan", plan["plan"].as_str().unwrap()]);

@@ -1,7 +1,7 @@
 """A hosted worker whose release is chosen by the variable RELEASE.
 
 `failing` fails every greeting, `retiring` no longer registers `waits`, and `incompatible` removes a step from it.
-Other values are good releases.
+In `unpaid` an activity fails, and is retried much later. Other values are good releases.
 """
 
 import os
@@ -27,8 +27,20 @@ def waits(ctx: task.OrchestrationContext, _: object) -> Generator[task.Task[obje
     yield ctx.wait_for_external_event("go")
 
 
+def charge(_: task.ActivityContext, __: object) -> None:
+    if RELEASE == "unpaid":
+        raise ValueError("wrong password")
+
+
+def order(ctx: task.OrchestrationContext, _: object) -> Generator[task.Task[list[None]], object, None]:
+    policy = task.RetryPolicy(first_retry_interval=timedelta(hours=1), max_number_of_attempts=2)
+    yield task.when_all([ctx.call_activity(charge, retry_policy=policy) for _ in range(3)])
+
+
 worker = TaskHubGrpcWorker(host_address=os.environ["OUTLAST_GRPC_ADDRESS"])
 worker.add_orchestrator(greet)
+worker.add_orchestrator(order)
+worker.add_activity(charge)
 if RELEASE != "retiring":
     worker.add_orchestrator(waits)
 worker.use_work_item_filters()
