@@ -119,6 +119,13 @@ groups:
         annotations:
           summary: "Round trips from {{ $labels.instance }} to most seed nodes take half a second or more"
           next: "outlast explain OL-5004"
+      - alert: OutlastDiskLow
+        expr: outlast_disk_free_bytes / outlast_disk_size_bytes < 0.2 or (outlast_disk_free_bytes / outlast_disk_size_bytes < 0.5 and predict_linear(outlast_disk_free_bytes[1h], 6 * 3600) < 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is filling up: {{ $value | humanizePercentage }} is free"
+          next: "Enlarge the disk, or shorten the retention of finished instances"
       - alert: OutlastDiskFull
         expr: outlast_disk_full > 0
         labels: { severity: critical }
@@ -217,6 +224,20 @@ groups:
         annotations:
           summary: "Task hub {{ $labels.hub }} failed over to this cluster and may have lost writes"
           next: "outlast link receipt {{ $labels.hub }}"
+      - alert: OutlastServiceDown
+        expr: max by (service) (outlast_service_instances_ready) == 0 and max by (service) (outlast_service_instances_desired) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Service {{ $labels.service }} has no ready instance"
+          next: "outlast service show {{ $labels.service }}"
+      - alert: OutlastServiceDegraded
+        expr: max by (service) (outlast_service_instances_ready > 0) < max by (service) (outlast_service_instances_desired)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Service {{ $labels.service }} has only {{ $value }} ready instances"
+          next: "outlast service show {{ $labels.service }}"
       - alert: OutlastUpgradePaused
         expr: max(outlast_upgrade_state{state="paused"}) > 0
         for: 15m

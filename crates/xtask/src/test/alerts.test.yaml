@@ -258,3 +258,48 @@ tests:
             exp_annotations:
               summary: The node-loss drill is overdue, or its last run failed
               next: outlast drill list
+  - name: a disk is nearly full, or fills quickly
+    interval: 1m
+    input_series:
+      - { series: 'outlast_disk_size_bytes{instance="low"}', values: 100+0x10 }
+      - { series: 'outlast_disk_free_bytes{instance="low"}', values: 15+0x10 }
+      - { series: 'outlast_disk_size_bytes{instance="filling"}', values: 100+0x10 }
+      - { series: 'outlast_disk_free_bytes{instance="filling"}', values: 50-1x10 }
+      - { series: 'outlast_disk_size_bytes{instance="steady"}', values: 100+0x10 }
+      - { series: 'outlast_disk_free_bytes{instance="steady"}', values: 40+0x10 }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: OutlastDiskLow
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: low }
+            exp_annotations:
+              summary: "The disk of low is filling up: 15% is free"
+              next: Enlarge the disk, or shorten the retention of finished instances
+          - exp_labels: { severity: warning, instance: filling }
+            exp_annotations:
+              summary: "The disk of filling is filling up: 40% is free"
+              next: Enlarge the disk, or shorten the retention of finished instances
+  - name: services lack instances
+    interval: 1m
+    input_series:
+      - { series: 'outlast_service_instances_desired{service="down"}', values: 3+0x12 }
+      - { series: 'outlast_service_instances_ready{service="down"}', values: 0+0x12 }
+      - { series: 'outlast_service_instances_desired{service="short"}', values: 3+0x12 }
+      - { series: 'outlast_service_instances_ready{service="short"}', values: 2+0x12 }
+      - { series: 'outlast_service_instances_desired{service="stopped"}', values: 0+0x12 }
+      - { series: 'outlast_service_instances_ready{service="stopped"}', values: 0+0x12 }
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: OutlastServiceDown
+        exp_alerts:
+          - exp_labels: { severity: critical, service: down }
+            exp_annotations:
+              summary: Service down has no ready instance
+              next: outlast service show down
+      - eval_time: 12m
+        alertname: OutlastServiceDegraded
+        exp_alerts:
+          - exp_labels: { severity: warning, service: short }
+            exp_annotations:
+              summary: Service short has only 2 ready instances
+              next: outlast service show short

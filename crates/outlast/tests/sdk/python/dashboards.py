@@ -18,6 +18,12 @@ def unmatched(directory: Path, scrape: str) -> list[str]:
     return [query for query, legend in found if not matches(query, legend, series)]
 
 
+def documented(reference: Path, *features: str) -> str:
+    """A series for each metric of features that the scraped cluster does not use, from the generated reference."""
+    rows = re.findall(rf"`(outlast_(?:{'|'.join(features)})_\w+)` \| \w+ \| (.*?) \|", reference.read_text())
+    return "".join(name + re.sub(r"(\w+)", r' \1=""', labels) + "\n" for name, labels in rows)
+
+
 def queries(directory: Path) -> Iterator[tuple[str, str]]:
     for file in directory.glob("*.json"):
         dashboard = json.loads(file.read_text())
