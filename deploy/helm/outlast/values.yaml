@@ -4,14 +4,14 @@ replicas: 3
 # No image is published. Build deploy/docker/Dockerfile and push it to your registry.
 image:
   repository: outlast
-  tag: "" # defaults to the chart's appVersion
+  tag: "" # defaults to the chart's appVersion. Quote it, or YAML reads 1.0 as 1
   pullPolicy: IfNotPresent
   pullSecrets: []
 
 bootstrap:
   # A Secret whose key `secret` has at least 32 random characters. If empty, one is generated.
   existingSecret: ""
-  # Set to false once the cluster exists, so that pods wait if all volumes are missing.
+  # Create the cluster at installation, with a Job that runs `outlast cluster bootstrap`.
   create: true
 
 # TLS and authentication for clients. Traffic between nodes is always encrypted.
@@ -20,6 +20,29 @@ tls:
   enabled: true
   # A kubernetes.io/tls Secret, for example from cert-manager. If empty, a certificate for the Service is generated.
   existingSecret: ""
+
+# The Service for clients and workers.
+service:
+  type: ClusterIP
+  annotations: {}
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  externalTrafficPolicy: ""
+  # More DNS names that clients use. The generated certificate includes them.
+  hosts: []
+
+# A host creates an Ingress. Its annotations must make the controller use TLS to the pods.
+ingress:
+  http: # the API and the explorer
+    host: ""
+    className: ""
+    annotations: {}
+    tlsSecret: "" # defaults to the servers' certificate
+  grpc: # workers and clients
+    host: ""
+    className: ""
+    annotations: {}
+    tlsSecret: ""
 
 backup:
   # s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX. It becomes the default for all task hubs, unless
@@ -60,8 +83,17 @@ podMonitor:
   # With TLS: a Secret whose key `token` holds the token of a viewer credential. The TLS Secret must have `ca.crt`.
   tokenSecret: ""
 
-# With OnDelete you restart pods yourself, when `outlast upgrade next` allows it.
+# RollingUpdate installs a ValidatingAdmissionPolicy, which needs cluster-wide permission. With OnDelete, or before
+# Kubernetes 1.30, you delete the pods yourself.
 updateStrategy: RollingUpdate
+# How long an updated pod must be ready before the next one stops.
+minReadySeconds: 30
+
+# A deleted pod keeps running until `outlast upgrade next --node` lets it stop.
+stop:
+  waitSeconds: 3600 # then it stops anyway
+  allowDowntime: false # do not wait for hubs and services that have no redundancy
+  eraseVolatile: false # do not wait for volatile hubs that the stop would erase
 
 # Run idle pods instead of servers, for offline commands such as `outlast cluster recover`.
 maintenance: false

@@ -16,10 +16,12 @@ labels:
   app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
-{{/* The DNS names of the client Service, separated by commas. */}}
+{{/* The DNS names that clients use, separated by commas. */}}
 {{- define "outlast.hosts" -}}
 {{- $host := printf "%s.%s" (include "outlast.name" .) .Release.Namespace -}}
 {{ include "outlast.name" . }},{{ $host }},{{ $host }}.svc,{{ $host }}.svc.{{ .Values.clusterDomain }}
+{{- range (.Values.service).hosts }},{{ . }}{{ end }}
+{{- range .Values.ingress }}{{ with .host }},{{ . }}{{ end }}{{ end }}
 {{- end }}
 
 {{- define "outlast.tlsSecret" -}}
@@ -29,4 +31,41 @@ labels:
 {{/* With TLS, port 4002 stays on loopback for `kubectl exec`. */}}
 {{- define "outlast.httpPort" -}}
 {{ ternary 4443 4002 .Values.tls.enabled }}
+{{- end }}
+
+{{/* Helm reads an unquoted tag such as 20270102 as a float, and would print it with an exponent. */}}
+{{- define "outlast.image" -}}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
+{{ printf "%s:%v" .Values.image.repository (ternary (int64 $tag) $tag (kindIs "float64" $tag)) | quote }}
+{{- end }}
+
+{{- define "outlast.bootstrapSecret" -}}
+{{ .Values.bootstrap.existingSecret | default (printf "%s-bootstrap" (include "outlast.name" .)) }}
+{{- end }}
+
+{{/* Not empty if Kubernetes replaces the pods. That is safe only with the policy in rolloutpolicy.yaml. */}}
+{{- define "outlast.rolls" -}}
+{{- if and (eq .Values.updateStrategy "RollingUpdate") (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}true{{ end -}}
+{{- end }}
+
+{{/* Common to the servers and the bootstrap Job. */}}
+{{- define "outlast.podSpec" -}}
+serviceAccountName: {{ include "outlast.name" . }}
+# Service links would define OUTLAST_* variables.
+enableServiceLinks: false
+securityContext: {{ toJson .Values.podSecurityContext }}
+imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+priorityClassName: {{ quote .Values.priorityClassName }}
+{{- end }}
+
+{{- define "outlast.container" -}}
+image: {{ include "outlast.image" . }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
 {{- end }}

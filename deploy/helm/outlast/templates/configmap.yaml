@@ -9,7 +9,7 @@
   "peers.listen" (list "0.0.0.0:4003")
   "bootstrap.peers" $peers
   "bootstrap.secret_file" "/etc/outlast/bootstrap/secret"
-  "bootstrap.create" .Values.bootstrap.create
+  "bootstrap.create" false
 }}
 {{- if .Values.tls.enabled }}
   {{- $_ := set $settings "http.listen" (list "127.0.0.1:4002" "0.0.0.0:4443") }}

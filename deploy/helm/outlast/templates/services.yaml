@@ -1,9 +1,18 @@
+{{- $service := .Values.service | default dict }}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "outlast.name" . }}
   {{- include "outlast.metadata" . | nindent 2 }}
+  {{- with $service.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  {{- range $key, $value := omit $service "annotations" "hosts" }}
+  {{- if $value }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
   selector:
     {{- include "outlast.selector" . | nindent 4 }}
   ports:

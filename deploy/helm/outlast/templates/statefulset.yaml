@@ -1,5 +1,7 @@
 {{- $name := include "outlast.name" . }}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
+{{- /* After `helm upgrade --reuse-values`, values that the previous chart lacked have no defaults. */}}
+{{- $stopWait := dig "stop" "waitSeconds" 3600 .Values.AsMap | int }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -11,9 +13,15 @@ spec:
   # No pod is ready before all have started. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   updateStrategy:
-    type: {{ .Values.updateStrategy }}
+    {{- if and (include "outlast.rolls" .) (not .Values.maintenance) }}
+    type: RollingUpdate
+    # Without this block, a pod that is deleted during an update returns with the old revision.
+    rollingUpdate: { partition: 0 }
+    {{- else }}
+    type: OnDelete
+    {{- end }}
   # Time for a restarted node to catch up before the next one stops.
-  minReadySeconds: 30
+  minReadySeconds: {{ dig "minReadySeconds" 30 .Values.AsMap | int }}
   selector:
     matchLabels:
       {{- include "outlast.selector" . | nindent 6 }}
@@ -30,15 +38,8 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      serviceAccountName: {{ $name }}
-      # Service links would define OUTLAST_* variables.
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
-      securityContext: {{ toJson .Values.podSecurityContext }}
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
-      priorityClassName: {{ quote .Values.priorityClassName }}
+      {{- include "outlast.podSpec" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ add $stopWait 90 }}
       {{- if .Values.spread.requireHosts }}
       affinity:
         podAntiAffinity:
@@ -57,8 +58,8 @@ spec:
               {{- include "outlast.selector" . | nindent 14 }}
       containers:
         - name: outlast
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "outlast.container" . | nindent 10 }}
+          workingDir: /var/lib/outlast
           command:
             - /bin/sh
             - -c
@@ -73,6 +74,10 @@ spec:
           env:
             - name: OUTLAST_CONFIG
               value: /etc/outlast/config/outlast.toml
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
             - name: REGION
               valueFrom:
                 fieldRef:
@@ -110,17 +115,31 @@ spec:
             httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 60
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - /bin/sh
+                  - -c
+                  - |
+                    {{- .Files.Get "files/pre-stop.sh" | trim | nindent 20 }}
+                  - pre-stop
+                  - {{ quote $stopWait }}
+                  - {{ $name }}-peers.{{ .Release.Namespace }}
+                  - svc.{{ .Values.clusterDomain }}.
+                  {{- if (.Values.stop).allowDowntime }}
+                  - --allow-downtime
+                  {{- end }}
+                  {{- if (.Values.stop).eraseVolatile }}
+                  - --erase-volatile
+                  {{- end }}
           {{- end }}
           readinessProbe:
-            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
+            httpGet: { path: "/readyz?rebuilt=true", port: http, scheme: {{ $scheme }} }
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - { name: data, mountPath: /var/lib/outlast }
             - { name: config, mountPath: /etc/outlast/config, readOnly: true }
@@ -137,7 +156,7 @@ spec:
             name: {{ $name }}
         - name: bootstrap
           secret:
-            secretName: {{ .Values.bootstrap.existingSecret | default (printf "%s-bootstrap" $name) }}
+            secretName: {{ include "outlast.bootstrapSecret" . }}
             defaultMode: 0440
         {{- if .Values.tls.enabled }}
         - name: tls

@@ -50,6 +50,8 @@ class Deployment:
         text = subprocess.check_output(render, input=json.dumps(values), text=True)
         manifests = [it for it in yaml.safe_load_all(text) if it]
         self.pods = [Pod(manifests, n, self.binary, self.scratch, list(ports)) for n in range(3)]
+        job = next(it for it in manifests if it["kind"] == "Job")["spec"]["template"]["spec"]
+        self.job = Pod(manifests, 0, self.binary, self.scratch / "job", list(ports), job)
         self.secret = (self.pods[0].mounts["bootstrap"] / "secret").read_text()
         self.cluster = self.token = self.instance = ""
 
@@ -69,7 +71,10 @@ class Deployment:
         first.wait_for_log("OL-5061")
         assert not any(pod.identity() for pod in self.pods)
         (second.mounts["bootstrap"] / "secret").write_text(self.secret + "\n")
+        first.wait_for_log("bootstrap.create is false")
+        self.job.start()
         self.cluster = until("a cluster", first.identity)["cluster"]
+        self.job.wait_for_log(f"created the empty cluster {self.cluster}")
         self.wait_until_whole([1, 2, 3])
 
     def a_new_hub_is_backed_up(self) -> None:
@@ -113,6 +118,7 @@ class Deployment:
     def dashboards_query_real_metrics(self) -> None:
         def is_matched() -> bool:
             scrape = "".join(pod.fetch(f"http://{pod.addresses[4002]}/metrics") or "" for pod in self.pods[1:])
+            scrape += dashboards.documented(DEPLOY.parent / "docs/reference/metrics.md", "link", "service")
             unmatched[:] = dashboards.unmatched(DEPLOY / "grafana", scrape)
             return not unmatched and bool(dashboards.unmatched(DEPLOY / "grafana", scrape.replace("kind=", "k=")))
 
@@ -231,7 +237,7 @@ def main() -> None:
         raise
     finally:
         it.collector.running.set()
-        for pod in it.pods:
+        for pod in [*it.pods, it.job]:
             pod.stop(kill=True)
 
 

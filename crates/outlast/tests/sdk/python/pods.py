@@ -16,6 +16,7 @@ import time
 import tomllib
 import urllib.request
 from collections.abc import Callable
+from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -32,10 +33,13 @@ def until(what: str, look: Callable[[], T | None]) -> T:
 
 
 class Pod:
-    def __init__(self, manifests: list[Any], ordinal: int, binary: Path, scratch: Path, ports: list[str]) -> None:
+    def __init__(
+        self, manifests: list[Any], ordinal: int, binary: Path, scratch: Path, ports: list[str], spec: Any = None
+    ) -> None:
+        """`spec` defaults to the StatefulSet's. Files of an earlier pod with the same `scratch` and `ordinal` stay."""
         objects = {(it["kind"], it["metadata"]["name"]): it for it in manifests}
         owner = next(it for it in manifests if it["kind"] == "StatefulSet")
-        spec, service = owner["spec"]["template"]["spec"], owner["spec"]["serviceName"]
+        spec, service = spec or owner["spec"]["template"]["spec"], owner["spec"]["serviceName"]
         assert objects["Service", service]["spec"]["publishNotReadyAddresses"]
         assert owner["spec"]["podManagementPolicy"] == "Parallel"
         names = [f"{owner['metadata']['name']}-{n}" for n in range(owner["spec"]["replicas"])]
@@ -44,8 +48,10 @@ class Pod:
         self.addresses = dict(zip((4003, 4001, 4002, 4443), ports[4 * ordinal :], strict=False))
         self.mounts = {it["name"]: self.path(it["mountPath"]) for it in self.container["volumeMounts"]}
         for directory in self.mounts.values():
-            directory.mkdir(parents=True)
+            directory.mkdir(parents=True, exist_ok=True)
         for volume in spec["volumes"]:
+            if "persistentVolumeClaim" in volume:
+                continue
             is_secret = "secret" in volume
             key = (
                 ("Secret", volume["secret"]["secretName"]) if is_secret else ("ConfigMap", volume["configMap"]["name"])
@@ -53,6 +59,7 @@ class Pod:
             for file, text in objects[key]["data"].items():
                 (self.mounts[volume["name"]] / file).write_bytes(base64.b64decode(text) if is_secret else text.encode())
         fields = {
+            "metadata.name": self.name,
             "metadata.labels['topology.kubernetes.io/region']": "eu",
             "metadata.labels['topology.kubernetes.io/zone']": f"zone-{ordinal}",
         }
@@ -62,12 +69,18 @@ class Pod:
             self.env[variable["name"]] = str(self.path(value)) if value.startswith("/") else value
         domain = f"{service}.{owner['metadata']['namespace']}.svc.cluster.local"
         self.data = self.localize({f"{name}.{domain}:4003": f"{name}={ports[4 * n]}" for n, name in enumerate(names)})
-        self.ca = str(self.mounts["tls"] / "ca.crt")
-        tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca))
-        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
         self.process: subprocess.Popen[bytes] | None = None
         self.log = self.root / "log.txt"
         self.log.touch()
+
+    @property
+    def ca(self) -> str:
+        return str(self.mounts["tls"] / "ca.crt")
+
+    @cached_property
+    def opener(self) -> urllib.request.OpenerDirector:
+        tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca))
+        return urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
 
     def path(self, in_container: str) -> Path:
         return self.root / in_container.lstrip("/")

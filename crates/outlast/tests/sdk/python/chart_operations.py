@@ -1,0 +1,225 @@
+"""Follows docs/operations/kubernetes.md under a real control plane. `cargo xtask kubernetes` runs it.
+
+Usage: chart_operations.py OUTLAST TOOLS_DIRECTORY
+"""
+
+import base64
+import shutil
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any
+
+import pods
+from control_plane import ControlPlane
+from kubelet import Kubelet
+from pods import Pod, until
+
+CHART = Path(__file__).resolve().parents[5] / "deploy/helm/outlast"
+NAMES = [f"outlast-{n}" for n in range(3)]
+SERVERS = "-l app.kubernetes.io/name=outlast,app.kubernetes.io/instance=outlast"
+
+
+class Operations:
+    def __init__(self, plane: ControlPlane, kubelet: Kubelet) -> None:
+        self.plane, self.kubelet = plane, kubelet
+        self.backup = f"file://{plane.directory}/backup"
+
+    def install_with_a_wrong_image_and_correct_it(self) -> None:
+        values = f"image.tag=broken,minReadySeconds=1,backup.url={self.backup},updateStrategy=OnDelete"
+        self.run(f"helm install outlast '{CHART}' --set {values}")
+        until("three servers and a job", lambda: len(self.kubelet.containers) == 4)
+        self.upgrade("image.tag=v1")
+        self.run(f"kubectl delete pod {SERVERS}")
+        self.wait_for("v1")
+        self.outlast("hub create orders --survive zone --partitions 2")
+        self.outlast("instance start order --id order-1 --hub orders")
+        until("health", lambda: all(it["losses"] == 2 for it in self.pod(0).get("cluster/plan")["hubs"]))
+        self.outlast("node list")
+        self.kubelet.fewest_running = 3
+
+    def without_the_policy_an_upgrade_with_a_pod_down_is_refused(self) -> None:
+        self.lose_machine(0)
+        assert "only 2 of 3 pods are ready" in self.upgrade("image.tag=v2,updateStrategy=RollingUpdate", fails=True)
+        self.kubelet.dead.clear()
+        self.wait_for("v1")
+
+    def upgrade_and_expose(self) -> None:
+        before = self.plane.items("Secret")["outlast-tls"]["data"]
+        self.upgrade(f"updateStrategy=RollingUpdate --values '{CHART}/ci/exposed-values.yaml'")
+        self.run("kubectl rollout status statefulset/outlast --timeout 10m")
+        self.wait_for("20270102")
+        assert "grpc.outlast.example" in self.run("kubectl get ingress")
+        assert self.plane.items("Service")["outlast"]["spec"]["type"] == "LoadBalancer"
+        (self.plane.directory / "ca.pem").write_bytes(base64.b64decode(before["ca.crt"]))
+        certificate = self.pod(0).mounts["tls"] / "tls.crt"
+        self.run(f"openssl verify -CAfile ca.pem -verify_hostname outlast.example {certificate}")
+        self.run(f"openssl x509 -in {certificate} -checkend {825 * 86400}", fails=True)
+
+    def an_upgrade_deletes_no_pod_while_one_is_down(self) -> None:
+        self.lose_machine(0)
+        before = {name: it["metadata"]["uid"] for name, it in self.plane.items("Pod").items()}
+        self.upgrade("image.tag=v3")
+        until("a rejected deletion", lambda: "until outlast-0 is ready" in str(self.plane.items("Event")))
+        self.run("kubectl events --for statefulset/outlast --types Warning")
+        self.outlast("instance start order --id order-2 --hub orders", pod=1)
+        for name, it in self.plane.items("Pod").items():
+            assert it["metadata"]["uid"] == before[name] and "deletionTimestamp" not in it["metadata"]
+        self.kubelet.dead.clear()
+        self.wait_for("v3")
+
+    def a_deleted_pod_keeps_running_if_a_failure_is_unnoticed(self) -> None:
+        last = self.kubelet.containers["outlast-2"]
+        self.kubelet.dead["outlast-0"] = False
+        until("the failure", lambda: not self.pod(0).process)
+        self.upgrade("image.tag=v4")
+        hook = until("the hook", lambda: last.hook)
+        self.outlast("upgrade next --node outlast-2 --timeout 20s", pod=2, status=8)
+        self.outlast("instance start order --id order-3 --hub orders", pod=1)
+        assert hook.poll() is None
+        self.kubelet.dead.clear()
+        self.wait_for("v4")
+        assert hook.returncode == 0
+
+    def a_broken_image_stops_at_one_pod(self) -> None:
+        self.upgrade("image.tag=broken")
+        until("the broken pod", lambda: self.pod(2).container["image"].endswith(":broken"))
+        self.run("helm rollback outlast")
+        self.wait_for("v4")
+
+    def a_rejoined_pod_is_ready_only_with_its_replicas(self) -> None:
+        self.replace_volumes(1)
+        pod = self.pod(1)
+        until("readiness", lambda: pod.passes("readinessProbe"))
+        assert all(it["losses"] == 2 for it in pod.get("cluster/plan")["hubs"])
+        until("the old entry's removal", lambda: len(self.pod(0).get("nodes")["nodes"]) == 3)
+        self.wait_for("v4")
+        assert self.kubelet.fewest_running == 2, "two servers were down at once"
+
+    def recover_from_one_volume(self) -> None:
+        self.replace_volumes(1, 2, flags="--now")
+        self.upgrade("maintenance=true")
+        self.run(f"kubectl delete pod {SERVERS} --grace-period 30")
+        until("idle pods", lambda: all("sleep" in self.pod(n).container["command"][-1] for n in range(3)))
+        self.outlast("cluster recover plan --data data --dead outlast-1,outlast-2 --out plan.json")
+        self.outlast("cluster recover apply --data data --plan plan.json --yes")
+        self.upgrade("maintenance=false")
+        self.run(f"kubectl delete pod {SERVERS}")
+        self.wait_for("v4")
+        until(
+            "a decision", lambda: "awaiting_decision" in self.kubelet.exec(NAMES[0], "outlast recovery status").stdout
+        )
+        self.outlast("recovery decide orders keep --yes")
+        self.check_orders(3)
+        self.outlast("backup create orders")
+
+    def restore_after_losing_every_volume(self) -> None:
+        [job] = self.plane.items("Job").values()
+        self.replace_volumes(0, 1, 2, flags="--now")
+        self.upgrade("image.tag=v4")
+        self.run("helm rollback outlast")
+        self.pod(0).wait_for_log("bootstrap.create is false")
+        print(self.pod(0).log.read_text().splitlines()[-1])
+        assert [it["metadata"]["uid"] for it in self.plane.items("Job").values()] == [job["metadata"]["uid"]]
+        assert not any(self.pod(n).identity() for n in range(3))
+        self.outlast("cluster bootstrap")
+        self.wait_for("v4")
+        self.outlast(f"cluster restore --from {self.backup} --with-credentials --yes")
+        self.outlast("hub thaw orders --yes")
+        self.check_orders(4)
+
+    def uninstall_with_a_pod_down_and_reinstall(self) -> None:
+        self.lose_machine(0)
+        self.run("helm uninstall outlast")
+        until("the live pods to stop", lambda: list(self.plane.items("Pod")) == ["outlast-0"])
+        self.kubelet.dead.clear()
+        until("the last pod to go", lambda: not self.plane.items("Pod"))
+        self.run(f"helm install outlast '{CHART}' --set image.tag=v5,minReadySeconds=1 --wait --timeout 10m")
+        self.wait_for("v5")
+        self.check_orders(5)
+
+    def run(self, line: str, *, fails: bool = False) -> str:
+        print("$", line)
+        output = self.plane.run(line, fails=fails)
+        print(output if fails or not line.startswith("helm") else "", end="")
+        return output
+
+    def upgrade(self, values: str, *, fails: bool = False) -> str:
+        return self.run(f"helm upgrade outlast '{CHART}' --reuse-values --set {values}", fails=fails)
+
+    def outlast(self, line: str, pod: int = 0, status: int = 0) -> None:
+        done = self.kubelet.exec(NAMES[pod], f"outlast {line}")
+        print(f"$ kubectl exec {NAMES[pod]} -- outlast {line}\n{done.stdout}", end="")
+        assert done.returncode == status, done.returncode
+
+    def pod(self, ordinal: int) -> Pod:
+        return self.kubelet.containers[NAMES[ordinal]].pod
+
+    def status(self) -> Any:
+        assert self.kubelet.is_alive()
+        return self.plane.items("StatefulSet")["outlast"]["status"]
+
+    def wait_for(self, tag: str) -> None:
+        def is_ready(name: str) -> bool:
+            it = self.kubelet.containers[name]
+            return (it.pod.container["image"], it.reported, it.deleted_at) == (
+                f"outlast:{tag}",
+                ("Running", True),
+                None,
+            )
+
+        until(
+            f"three ready pods of {tag}", lambda: self.status().get("readyReplicas") == 3 and all(map(is_ready, NAMES))
+        )
+
+    def lose_machine(self, ordinal: int) -> None:
+        self.kubelet.dead[NAMES[ordinal]] = True
+        until("an unready pod", lambda: self.status().get("readyReplicas") == 2)
+
+    def replace_volumes(self, *ordinals: int, flags: str = "") -> None:
+        old = {n: self.pod(n) for n in ordinals}
+        self.run(f"kubectl delete pvc {' '.join(f'data-{NAMES[n]}' for n in ordinals)} --wait=false")
+        self.run(f"kubectl delete pod {' '.join(NAMES[n] for n in ordinals)} {flags}")
+        until("new pods", lambda: all(self.pod(n) is not old[n] and self.pod(n).process for n in ordinals))
+
+    def check_orders(self, count: int) -> None:
+        """Finds the orders so far, and adds one."""
+        for n in range(1, count + 1):
+            assert self.pod(2).get(f"hubs/orders/instances/order-{n}")["name"] == "order"
+        self.outlast(f"instance start order --id order-{count + 1} --hub orders")
+
+
+def main() -> None:
+    pods.DEADLINE = 300
+    binary, tools = (Path(it).resolve() for it in sys.argv[1:])
+    scratch = Path(tempfile.mkdtemp(prefix="outlast-kubernetes-"))
+    print("after a failure, the logs stay in", scratch)
+    with ControlPlane(tools, scratch) as plane:
+        kubelet = Kubelet(plane, binary)
+        kubelet.start()
+        it = Operations(plane, kubelet)
+        try:
+            for step in (
+                it.install_with_a_wrong_image_and_correct_it,
+                it.without_the_policy_an_upgrade_with_a_pod_down_is_refused,
+                it.upgrade_and_expose,
+                it.an_upgrade_deletes_no_pod_while_one_is_down,
+                it.a_deleted_pod_keeps_running_if_a_failure_is_unnoticed,
+                it.a_broken_image_stops_at_one_pod,
+                it.a_rejoined_pod_is_ready_only_with_its_replicas,
+                it.recover_from_one_volume,
+                it.restore_after_losing_every_volume,
+                it.uninstall_with_a_pod_down_and_reinstall,
+            ):
+                print("\n==", time.strftime("%T"), step.__name__)
+                step()
+        finally:
+            kubelet.stopping.set()
+            kubelet.join()
+    shutil.rmtree(scratch)
+    print("all steps passed")
+
+
+if __name__ == "__main__":
+    main()
