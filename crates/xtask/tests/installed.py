@@ -73,6 +73,15 @@ def check_deb():
     run("dpkg", "--purge", "outlast")
     assert not Path("/usr/bin/outlast").exists()
     run("dpkg", "--install", package(".deb"))
+    assert "raft v" in Path("/usr/share/doc/outlast/THIRD-PARTY-NOTICES").read_text()
+
+    # As in the TLS guide: root issues the certificate, and the package's user must be able to read its key.
+    data = "--data=/var/lib/outlast"
+    subprocess.run(["/usr/bin/outlast", "cluster", "init", data], check=True, user=unit["User"], group=unit["Group"])
+    run("/usr/bin/outlast", "cluster", "certificate", "localhost", data, "--out=/etc/outlast")
+    with open("/etc/outlast/outlast.toml", "a") as settings:
+        settings.write('http.listen_tls = ["127.0.0.1:4443"]\n')
+        settings.write('tls = { certificate = "/etc/outlast/server.pem", key = "/etc/outlast/server.key" }\n')
     with server(*service):
         run("/usr/bin/outlast", "partition", "list", "orders")
 

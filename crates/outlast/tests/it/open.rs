@@ -13,12 +13,20 @@ use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::{Server, outlast};
 
-/// The page's blocks of code, in order.
+/// The page's blocks of code, in order, without output and `sudo`.
 fn blocks() -> Vec<String> {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/tls-and-authentication.md");
     let page = std::fs::read_to_string(page).expect("the page is there");
     let fenced = page.split("```").skip(1).step_by(2);
-    fenced.map(|block| block.split_once('\n').expect("a language, then code").1.to_owned()).collect()
+    let code = |block: &str| match block.split_once('\n').expect("a language, then code") {
+        ("console", text) => {
+            let commands: String =
+                text.split_inclusive('\n').filter_map(|it| it.strip_prefix("$ ")).collect();
+            commands.replace("sudo -u outlast ", "").replace("sudo ", "")
+        }
+        (_, text) => text.to_owned(),
+    };
+    fenced.map(code).collect()
 }
 
 /// A shell that finds the binary under test, in a directory of the test.
