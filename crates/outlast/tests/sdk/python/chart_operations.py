@@ -47,9 +47,11 @@ class Operations:
 
     def upgrade_and_expose(self) -> None:
         before = self.plane.items("Secret")["outlast-tls"]["data"]
+        self.outlast("upgrade hold")
         self.upgrade(f"updateStrategy=RollingUpdate --values '{CHART}/ci/exposed-values.yaml'")
         self.run("kubectl rollout status statefulset/outlast --timeout 10m")
         self.wait_for("20270102")
+        self.outlast("upgrade finalize --yes")
         assert "grpc.outlast.example" in self.run("kubectl get ingress")
         assert self.plane.items("Service")["outlast"]["spec"]["type"] == "LoadBalancer"
         (self.plane.directory / "ca.pem").write_bytes(base64.b64decode(before["ca.crt"]))
@@ -138,6 +140,11 @@ class Operations:
         self.run(f"helm install outlast '{CHART}' --set image.tag=v5,minReadySeconds=1 --wait --timeout 10m")
         self.wait_for("v5")
         self.check_orders(5)
+        self.plane.run("kubectl delete events --field-selector type=Warning")
+        self.lose_machine(1)
+        self.run("kubectl rollout restart statefulset/outlast")
+        until("a rejected deletion", lambda: "until outlast-1 is ready" in str(self.plane.items("Event")))
+        assert "deletionTimestamp" not in self.plane.items("Pod")["outlast-2"]["metadata"]
 
     def run(self, line: str, *, fails: bool = False) -> str:
         print("$", line)

@@ -74,7 +74,7 @@ class Deployment:
         first.wait_for_log("bootstrap.create is false")
         self.job.start()
         self.cluster = until("a cluster", first.identity)["cluster"]
-        self.job.wait_for_log(f"created the empty cluster {self.cluster}")
+        self.job.wait_for_log(self.cluster)
         self.wait_until_whole([1, 2, 3])
 
     def a_new_hub_is_backed_up(self) -> None:
