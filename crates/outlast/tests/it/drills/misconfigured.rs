@@ -4,7 +4,10 @@
 
 use std::time::Duration;
 
+use cli::net::Net;
 use serde_json::Value;
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
 
 use super::{drill, run, says, site, words};
 use crate::cluster::Cluster;
@@ -114,11 +117,18 @@ fn a_long_fence_rare_uploads_and_a_single_replica_fail_the_recovery_drills() {
 
 #[test]
 fn a_distant_store_fails_the_restore_and_switchover_drills() {
-    let (store, scratch) = (Store::start(), Scratch::new());
+    let (runtime, store, scratch) = (Runtime::new().unwrap(), Store::start(), Scratch::new());
     // Each recovery makes more than ten requests in sequence.
-    store.set_latency(Duration::from_millis(50));
+    let net = Net::new(vec!["store".to_owned()], |_, _| Duration::from_millis(25));
+    net.offer(0, [(80, store.address)].into());
+    let address = runtime.block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        net.load_balance(listener, 80, vec![0]);
+        address
+    });
     let access = [
-        ("AWS_ENDPOINT", &*format!("http://{}", store.address).leak()),
+        ("AWS_ENDPOINT", &*format!("http://{address}").leak()),
         ("AWS_ALLOW_HTTP", "true"),
         ("AWS_ACCESS_KEY_ID", "test"),
         ("AWS_SECRET_ACCESS_KEY", "test"),

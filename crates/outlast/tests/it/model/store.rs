@@ -37,7 +37,6 @@ struct State {
     log: Vec<(Timestamp, String)>,
     /// By cluster; see [`Store::deny`].
     denied: BTreeMap<String, Vec<String>>,
-    latency: Duration,
     is_closed: bool,
 }
 
@@ -58,11 +57,6 @@ impl Store {
             }
         });
         store
-    }
-
-    /// Delays every response, as a store on another continent would.
-    pub(crate) fn set_latency(&self, latency: Duration) {
-        self.state.lock().unwrap().latency = latency;
     }
 
     /// Sets or ends a fault of all clusters.
@@ -156,8 +150,6 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         if !line.starts_with("HEAD") {
             response.extend(body);
         }
-        let latency = state.lock().unwrap().latency;
-        std::thread::sleep(latency);
         stream.write_all(&response).ok()?;
     }
 }
