@@ -51,7 +51,7 @@ const ELSEWHERE: &[(&[&str], &[&str])] = &[
 ];
 /// Other names of groups, besides their plurals.
 const NOUNS: &[(&str, &str)] = &[
-    ("orchestration workflow", "instance"),
+    ("orchestration", "instance"),
     ("entities", "entity"),
     ("dictionaries dict", "dictionary"),
     ("recoveries", "recovery"),
@@ -193,7 +193,7 @@ pub(super) fn advise(mut error: clap::Error, root: &Command, words: &[OsString])
         ErrorKind::InvalidSubcommand => {
             error.remove(ContextKind::SuggestedSubcommand);
             tips.extend(Guess::of(root, &scan, words).paths.iter().map(|path| describe(root, path)));
-            if tips.is_empty() && !scan.path.is_empty() {
+            if tips.is_empty() && !scan.path.is_empty() && !scan.path.contains("help") {
                 tips.push(format!("'outlast {} --help' lists the commands", scan.path));
             }
         }

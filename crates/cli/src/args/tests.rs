@@ -120,7 +120,7 @@ fn harmless_guesses_run() {
     for (typed, meant) in [
         ("instance pause a --reason r", "instance suspend a --reason r"),
         ("schedule suspend a", "schedule pause a"),
-        ("-o json workflows describe A", "instance show A"),
+        ("-o json orchestrations describe A", "instance show A"),
         ("hub describe --hub a", "hub show a"),
         ("entity get @a@b", "entity show @a@b"),
         ("get instances --status failed", "instance list --status failed"),

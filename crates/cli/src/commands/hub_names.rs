@@ -43,7 +43,9 @@ async fn other_spelling(client: &Client, typed: &str, store: Option<&api::Archiv
     // The backup of a removed hub is an exact match too. Restoring it must not replace a live hub of a similar name.
     let has_no_backup = match client.send(api::list_archives(typed, store)).await {
         Ok(list) => list.archives.is_empty(),
-        Err(failed) => failed.exit() == Exit::NotFound || failed.is(&codes::DENIED),
+        Err(failed) => {
+            failed.exit() == Exit::NotFound || failed.is(&codes::BACKUP_DISABLED) || failed.is(&codes::DENIED)
+        }
     };
     has_no_backup.then_some(name)
 }

@@ -326,7 +326,13 @@ fn policy(
         policy.failover_paused_until = until.filter(|until| *until > now).map(Into::into);
     }
     check_new_sites(layout, before, &policy)?;
-    let invalid = |part| AdminError::InvalidRequest(format!("lease.{part}: {}", Refusal::LeaseInvalid));
+    let invalid = |part: &str| {
+        AdminError::InvalidRequest(match part {
+"fail_back" => "lease.failback needs a preferred site, one-site ownership, an `after` of at least failover_timeout, and a valid window and probe_url".to_owned(),
+"silence_max" => "lease.failover_timeout must be 0, or from 1s to 10m".to_owned(),
+_ => format!("lease.{part}: {}", Refusal::LeaseInvalid),
+})
+    };
     policy.flaw().map(invalid).map_or(Ok(policy), Err)
 }
 

@@ -2,13 +2,10 @@
 
 use serde_json::{Value, json};
 
+use crate::backup::{file_url, words};
 use crate::program::Program;
 use crate::scratch::Scratch;
 use crate::server::{Server, UNAVAILABLE, outlast};
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 #[test]
 fn a_hub_is_found_in_any_case_and_mistakes_get_usable_advice() {
@@ -43,6 +40,10 @@ fn a_hub_is_found_in_any_case_and_mistakes_get_usable_advice() {
     let secure = server.http().replace("http:", "https:");
     let output = Program::start(outlast().args(["status", "--server", &secure])).failed_with(UNAVAILABLE);
     assert!(output.contains(&format!("--server {}", server.http())), "{output}");
+
+    run(&format!("backup enable --hub orders --to {}", file_url(&scratch.join("store"))));
+    run("backup create --hub orders");
+    assert_eq!(run("backup list --hub orders")["archives"].as_array().unwrap().len(), 1);
 
     run("hub delete --hub orders --yes");
     run("hub undelete ORDERS");

@@ -100,8 +100,13 @@ pub(super) fn value(argument: &str) -> Result<Box<RawValue>, Failed> {
     };
     let text = text.map_err(|error| Failed::usage(format!("{place}: {error}")))?;
     compact(&text).map_err(|error| {
-        Failed::usage(format!("invalid JSON in {place}: {error}"))
-            .next("a JSON string needs its own quotes: '\"like this\"'")
+        Failed::usage(format!("invalid JSON in {place}: {error}")).next(
+            if text.trim_start().starts_with(['{', '[']) {
+                "use double quotes around keys and strings, and no comments or trailing commas"
+            } else {
+                "a JSON string needs its own quotes: '\"like this\"'"
+            },
+        )
     })
 }
 

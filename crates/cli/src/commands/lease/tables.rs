@@ -21,7 +21,7 @@ pub(super) const LEASE: &[Column<api::HubLease>] = &[
     column("APPROVED BY", |it, _| cell::plain(&it.pending_failback.as_ref().map(|it| &it.approved_by))),
     column("FAILOVER PAUSED UNTIL", |it, look| cell::time(&it.failover_paused_until, look)),
     column("DRAINED SITES", |it, _| cell::list(&it.drained)),
-    column("FAILURE TIMEOUT (MS)", |it, _| cell::plain(&it.failure_timeout_ms)),
+    column("FAILOVER TIMEOUT (MS)", |it, _| cell::plain(&it.failure_timeout_ms)),
     column("FOLLOWS WORKERS", |it, _| follows_workers(it)),
     column("STANDBY APP", |it, _| match it.standby_app.as_deref() {
         None => "(any)".to_owned(),
