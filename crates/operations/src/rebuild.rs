@@ -54,3 +54,34 @@ fn is_rebuilt(layout: &Layout, me: NodeId, peers: usize) -> bool {
     predecessors.all(|old| check_removal_safe(layout, old, true).is_ok())
         && !layout.placements.iter().any(is_pending)
 }
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::{NodeState, NodeView, ReplicaView};
+    use engine::id::PartitionId;
+
+    use super::*;
+
+    #[test]
+    fn a_rejoined_node_is_rebuilt_once_it_votes_in_place_of_its_predecessor() {
+        let mut layout = node::testing::layout::layout();
+        layout.nodes.truncate(3);
+        layout.placements.truncate(1);
+        assert!(!is_rebuilt(&layout, NodeId(4), 3), "the layout is from before the join");
+        layout.nodes.push(NodeView { id: NodeId(4), ..layout.nodes[2].clone() });
+        layout.nodes[2].name = "n3-replaced-3".to_owned();
+        layout.nodes[2].state = NodeState::Draining;
+        let mut check = |placed: &[u64], voters: Option<&[u64]>| {
+            layout.placements[0].replicas =
+                placed.iter().map(|id| ReplicaView { replica: *id, node: NodeId(*id) }).collect();
+            layout.voters = voters.into_iter().map(|it| ((CATALOG, PartitionId(0)), it.to_vec())).collect();
+            is_rebuilt(&layout, NodeId(4), 3)
+        };
+        assert!(!check(&[1, 2, 3], Some(&[1, 2, 3])), "nothing has moved");
+        assert!(!check(&[1, 2, 4], Some(&[1, 2])), "it is a learner");
+        assert!(!check(&[1, 2, 4], Some(&[1, 2, 3, 4])), "the old voter still counts");
+        assert!(!check(&[1, 2, 4], None), "the voters are unknown");
+        assert!(!check(&[1], Some(&[1])), "the catalog has yet to grow");
+        assert!(check(&[1, 2, 4], Some(&[1, 2, 4])));
+    }
+}
