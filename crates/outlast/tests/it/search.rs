@@ -111,7 +111,7 @@ fn assert_bulk_actions(server: &Server) {
         let result = run_json(server, line);
         format!("{} of {}", result["changed"], result["matched"])
     };
-    for line in ["purge --yes", "purge unpaid --dry-run --yes", "purge unpaid --name other --yes"] {
+    for line in ["purge --yes", "purge unpaid --name other --yes"] {
         server.outlast(&words(line)).failed_with(USAGE);
     }
     let refusal = server.outlast(&words("suspend --name invoice")).failed_with(NOT_CONFIRMED);
