@@ -107,10 +107,11 @@ impl Availability {
 pub fn volatile_hubs(layout: &Layout, me: NodeId) -> Vec<VolatileHub> {
     let hubs = layout.hubs.iter().filter(|it| it.volatile && it.deleted.is_none()).map(|hub| {
         let small = layout.placements.iter().filter(|it| {
-            // A learner holds no complete copy yet.
-            let voters = layout.voters.get(&(it.hub, it.partition));
-            it.hub == hub.id
-                && (it.replicas.len() < 3 || voters.is_some_and(|all| (1..3).contains(&all.len())))
+            // A learner holds no complete copy yet, and replicas above the target are about to go.
+            let voters = layout.voters.get(&(it.hub, it.partition)).map_or(0, Vec::len);
+            let is_small =
+                it.replicas.len() < 3 || (1..3).contains(&voters) || (1..3).contains(&hub.replicas_target);
+            it.hub == hub.id && is_small
         });
         let nodes = small.flat_map(|it| &it.replicas).map(|it| it.node);
         let nodes = nodes.chain(layout.nodes.is_empty().then_some(me)).collect();

@@ -52,8 +52,6 @@ struct Machine {
     running: Option<u32>,
     ready_at: u64,
     activities: Tally,
-    /// When the leader decided on its current assignment.
-    decided: u64,
 }
 
 impl Machine {
@@ -73,7 +71,7 @@ impl Machine {
             capacity: None,
             reserve: 0,
         };
-        Self { view, outage: 0..0, running: None, ready_at: 0, activities: Tally::default(), decided: 0 }
+        Self { view, outage: 0..0, running: None, ready_at: 0, activities: Tally::default() }
     }
 }
 
@@ -88,8 +86,8 @@ struct Run {
     machines: Vec<Machine>,
     controller: Controller,
     proposed: Option<Command>,
-    /// When a node or a process last failed.
-    last_fault: u64,
+    /// The instances that were serving when the leader made its proposal.
+    relied_on: BTreeSet<NodeId>,
     /// The domains in which the release has killed a node.
     killed: BTreeSet<String>,
     marks: Marks,
@@ -117,7 +115,7 @@ pub(crate) fn run(Options { seed, keep_trace, .. }: Options) -> Result<Report, B
         machines: (1..=count).map(|id| Machine::new(id, id % domains)).collect(),
         controller: Controller::default(),
         proposed: None,
-        last_fault: 0,
+        relied_on: BTreeSet::new(),
         killed: BTreeSet::new(),
         marks: Marks::default(),
         trace: Trace::new(keep_trace),
@@ -147,10 +145,10 @@ impl Run {
             require(self.now < DEADLINE, "UpgradeEnds", || format!("{:?}", self.upgrade))?;
             self.inject_faults();
             for index in 0..self.machines.len() {
-                self.step_machine(index)?;
+                self.step_machine(index);
             }
             self.step_leader()?;
-            self.operate();
+            self.operate()?;
             self.check_spread()?;
         }
         let is_completed = self.service.current == NEW;
@@ -185,17 +183,24 @@ impl Run {
         let (id, entry) =
             (LogId { term: 1, index: self.applied }, Entry { at: self.at().into(), command: Some(command) });
         in_memory(&mut self.rows, |rows| catalog::try_apply(rows, id, &entry));
-        let service = in_memory(&mut self.rows, |rows| services(rows)).pop().unwrap_or_default();
-        for machine in &mut self.machines {
-            if service.version_on(machine.view.id) != self.service.version_on(machine.view.id) {
-                machine.decided = self.now.saturating_sub(1);
-            }
-        }
-        (self.service, self.upgrade) = (service, in_memory(&mut self.rows, |rows| upgrades(rows)).pop());
+        self.service = in_memory(&mut self.rows, |rows| services(rows)).pop().unwrap_or_default();
+        self.upgrade = in_memory(&mut self.rows, |rows| upgrades(rows)).pop();
         let assigned: Vec<_> = self.machines.iter().map(|it| self.assigned(it).unwrap_or(0)).collect();
         let progress =
             self.upgrade.as_ref().map(|it| &it.progress).map(|it| (it.phase(), it.stage(), &it.waiting));
         self.trace.line(format_args!("{} {assigned:?} {progress:?}", self.now));
+    }
+
+    /// Applies a decision, which must leave one of the instances that were `serving` when it was made.
+    fn commit(&mut self, command: Command, serving: &BTreeSet<NodeId>) -> Result<(), Violation> {
+        let before = self.service.clone();
+        // A single instance is replaced in place.
+        let is_excused = before.assignments.len() == 1 && matches!(command, Command::UpdateUpgrade(_));
+        self.apply(command);
+        let is_left = serving.iter().any(|node| before.version_on(*node) == self.service.version_on(*node));
+        require(is_left || is_excused || serving.is_empty(), "ServiceStaysAvailable", || {
+            format!("all of {serving:?} stop")
+        })
     }
 
     /// At most one node is down, and one draining, apart from those that the release kills.
@@ -206,10 +211,8 @@ impl Run {
             let are_active = self.machines.iter().all(|it| it.view.state == NodeState::Active);
             let machine = &mut self.machines[index];
             match self.random.below(1_000) {
-                0..2 if are_up => {
-                    (machine.outage, machine.running, self.last_fault) = (now..now + length, None, now)
-                }
-                2..8 => (machine.ready_at, self.last_fault) = (machine.ready_at.max(now + length), now),
+                0..2 if are_up => (machine.outage, machine.running) = (now..now + length, None),
+                2..8 => machine.ready_at = machine.ready_at.max(now + length),
                 8..12 if are_active => machine.view.state = NodeState::Draining,
                 12..40 if machine.view.state == NodeState::Draining => machine.view.state = NodeState::Active,
                 _ => continue,
@@ -225,29 +228,21 @@ impl Run {
         }
     }
 
-    fn step_machine(&mut self, index: usize) -> Result<(), Violation> {
+    fn step_machine(&mut self, index: usize) {
         let (now, machine) = (self.now, &self.machines[index]);
         let (assigned, was_ready) = (self.assigned(machine), self.is_ready(machine));
         let release = if assigned == Some(NEW) { self.release } else { Release::Good };
-        let ready = self.machines.iter().filter(|it| self.is_ready(it)).count();
         let machine = &mut self.machines[index];
         if machine.running != assigned {
             if machine.outage.contains(&now) || self.random.chance(400) {
-                return Ok(());
+                return;
             }
             (machine.running, machine.activities) = (assigned, Tally::default());
             machine.ready_at =
                 if release == Release::NeverReady { u64::MAX } else { now + 2 + self.random.below(6) };
             self.trace.line(format_args!("{now} {} runs {assigned:?}", machine.view.name));
-            // A single instance is replaced in place, and no check can foresee a fault.
-            let is_single = self.service.instances == 1 || self.service.assignments.len() == 1;
-            let is_excused = (is_single && assigned.is_some()) || self.last_fault > machine.decided;
-            return require(!was_ready || ready > 1 || is_excused, "ServiceStaysAvailable", || {
-                format!("{} stopped the last ready instance", machine.view.name)
-            });
-        }
-        if was_ready && release == Release::KillsNode && now > machine.ready_at + 2 {
-            (machine.outage, machine.running, self.last_fault) = (now..u64::MAX, None, now);
+        } else if was_ready && release == Release::KillsNode && now > machine.ready_at + 2 {
+            (machine.outage, machine.running) = (now..u64::MAX, None);
             self.killed.insert(machine.view.upgrade_domain.clone());
             self.marks.reach("release killed its node");
         } else if was_ready && release != Release::HasNoWorker {
@@ -256,7 +251,6 @@ impl Run {
             machine.activities.failed += u64::from(fails);
             machine.activities.succeeded += u64::from(!fails);
         }
-        Ok(())
     }
 
     fn work(&self) -> Vec<InstanceWork> {
@@ -299,14 +293,17 @@ impl Run {
     /// The scheduler and the upgrade take turns, as they do under `Node::instance_stops`.
     fn step_leader(&mut self) -> Result<(), Violation> {
         if let Some(command) = self.proposed.take() {
-            self.apply(command);
+            let serving = std::mem::take(&mut self.relied_on);
+            self.commit(command, &serving)?;
         }
+        self.relied_on = self.serving();
         let Some(upgrade) = self.upgrade.as_ref().filter(|_| self.now.is_multiple_of(2)) else {
             self.schedule();
             return Ok(());
         };
         let (seen, now, serving) = (self.observe(upgrade), self.at(), self.serving());
-        let Some(next) = self.controller.step(upgrade, &seen, now) else { return Ok(()) };
+        let Some(mut next) = self.controller.step(upgrade, &seen, now) else { return Ok(()) };
+        upgrade::reset_reassigned(upgrade, &self.service, &mut next);
         if next.waiting.contains("no ready instance") {
             self.marks.reach("rollback spares the last ready instance");
         }
@@ -342,20 +339,21 @@ impl Run {
         }
     }
 
-    fn operate(&mut self) {
+    fn operate(&mut self) -> Result<(), Violation> {
         if let Some(upgrade) = &self.upgrade {
             let request = match self.random.below(300) {
                 0..2 => Request::Rollback,
                 2..4 => Request::Pause,
                 4..30 => Request::Resume,
-                _ => return,
+                _ => return Ok(()),
             };
-            if let Some(next) = upgrade::apply_request(upgrade, request, "ann", self.at())
+            if let Some(mut next) = upgrade::apply_request(upgrade, request, "ann", self.at())
                 .ok()
                 .filter(|it| *it != upgrade.progress)
             {
-                let command = update(upgrade, next);
-                self.apply(command);
+                upgrade::reset_reassigned(upgrade, &self.service, &mut next);
+                let (command, serving) = (update(upgrade, next), self.serving());
+                self.commit(command, &serving)?;
             }
         } else if self.now >= RELEASE_AT && !self.serving().is_empty() {
             let policy =
@@ -366,6 +364,7 @@ impl Run {
             let change = Some(change(&self.service, ServiceAction::Update));
             self.apply(Command::BeginUpgrade(Box::new(BeginUpgrade { upgrade, change })));
         }
+        Ok(())
     }
 
     fn check_spread(&self) -> Result<(), Violation> {

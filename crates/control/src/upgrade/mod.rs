@@ -12,6 +12,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use engine::catalog::services::Service;
 use engine::catalog::upgrade::{Member, Phase, Progress, Stage, Upgrade};
 use engine::id::NodeId;
 use engine::time::Timestamp;
@@ -129,6 +130,17 @@ pub fn update_members(progress: &mut Progress, current: &[Member]) {
     progress.members = merged.filter(|it| !it.previous.is_empty()).collect();
     progress.members.sort_by(|a, b| (&a.domain, a.node).cmp(&(&b.domain, b.node)));
     progress.batch.retain(|node| current.iter().any(|it| it.node == *node));
+}
+
+/// Corrects `next` for members that lost their instance and got a new one, which runs the previous version. Storing
+/// them as upgraded would replace that instance without a check.
+pub fn reset_reassigned(before: &Upgrade, service: &Service, next: &mut Progress) {
+    let runs_previous =
+        |node: u64| service.version_on(NodeId(node)).is_some_and(|it| it.number == before.previous);
+    for member in before.progress.members.iter().filter(|it| it.upgraded && runs_previous(it.node)) {
+        next.members.iter_mut().filter(|it| it.node == member.node).for_each(|it| it.upgraded = false);
+        next.batch.retain(|node| *node != member.node);
+    }
 }
 
 fn enter(progress: &mut Progress, stage: Stage, now: Timestamp) {
@@ -282,7 +294,10 @@ impl Step<'_> {
     }
 
     fn fail(&mut self, why: &str) {
-        let pauses = self.upgrade.policy.pause_on_failure || !self.is_forward();
+        // Nobody has accepted that a rollback erases these.
+        let accepted = Timestamp::from(self.upgrade.progress.attempt);
+        let has_new_hubs = self.seen.availability.volatile.iter().any(|it| it.created > accepted);
+        let pauses = self.upgrade.policy.pause_on_failure || has_new_hubs || !self.is_forward();
         let progress = &mut self.upgrade.progress;
         if pauses {
             (progress.paused, progress.waiting) = (true, brief(why));

@@ -100,6 +100,7 @@ async fn replicate(
         app.check_lock(AdminOp::SetReplication, &name, dry_run).await?;
         // Omitted fields are sent as they were read. The version keeps them from undoing a concurrent change.
         let command = SetReplication { version: Some(layout.cluster_settings.version), ..(&after).into() };
+        Box::pin(operations::upgrade::check_replication(app.node()?, &command)).await?;
         let done = if dry_run { Ok(()) } else { change_hub(&app, Command::SetReplication(command)).await? };
         if done != Err(Refusal::PlanOutdated) {
             return done.map(|()| JsonBody(crate::convert::hub(&after, None))).map_err(not_changed);

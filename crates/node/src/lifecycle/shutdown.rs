@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use control::availability::volatile_hubs;
 use engine::id::NodeId;
 use partition::messages::Event;
+use runtime::observe::codes;
 use runtime::transport::frame::{Kind, Leaving};
 use runtime::transport::links::Lane;
 
@@ -17,6 +19,10 @@ impl Node {
     /// Transfers every local leadership and waits briefly. Announces the shutdown both before and after, so that the
     /// site's hubs fail over immediately even under a new catalog leader.
     pub async fn hand_over(&self) {
+        let me = self.gateway().me();
+        for hub in volatile_hubs(&self.catalog.cached(), me).iter().filter(|it| it.nodes.contains(&me)) {
+            tracing::warn!(code = codes::STOP_ERASES_HUB.id, hub = %hub.name, "this stop erases a volatile hub");
+        }
         let connected = self.peer_handler.connected();
         self.announce_leaving(&connected);
         let mut leaving = Vec::new();

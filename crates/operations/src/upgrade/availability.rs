@@ -2,6 +2,7 @@
 
 use control::Layout;
 use control::availability::{Availability, InstanceSet, volatile_hubs};
+use engine::catalog::SetReplication;
 use engine::catalog::upgrade::{EVIDENCE_SINCE, Upgrade};
 use engine::id::NodeId;
 use node::Node;
@@ -61,4 +62,22 @@ pub(super) fn check_erasure(
     let names: Vec<String> = hubs.iter().map(|it| format!("volatile hub {}", it.name)).collect();
     let risk = format!("restarting the nodes erases {}", names.join(" and "));
     if is_accepted { Ok(Some(risk)) } else { Err(OperationError::Coded(&codes::STOP_ERASES_HUB, risk)) }
+}
+
+/// Keeps a volatile hub from becoming one that the upgrade in progress would erase without having asked.
+pub async fn check_replication(node: &Node, change: &SetReplication) -> Result<(), OperationError> {
+    let hubs = node.catalog().hubs().await?;
+    if change.target >= 3
+        || !hubs.iter().any(|it| it.name == change.name && it.volatile && it.replicas_target >= 3)
+    {
+        return Ok(());
+    }
+    let upgrades = node.catalog().upgrades().await?;
+    upgrades.iter().find(|it| it.is_cluster() && it.is_active()).map_or(Ok(()), |it| {
+        let detail = format!(
+            "with fewer than three replicas, upgrade {} would erase volatile hub {}",
+            it.id, change.name
+        );
+        Err(OperationError::Coded(&codes::UPGRADE_IN_PROGRESS, detail))
+    })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::UpgradeState;
 use control::Layout;
-use control::upgrade::{Controller, leave_queue, running};
+use control::upgrade::{Controller, leave_queue, reset_reassigned, running};
 use engine::catalog::Command;
 use engine::catalog::upgrade::{Progress, Stage, UpdateUpgrade, Upgrade};
 use futures_util::future::BoxFuture;
@@ -92,9 +92,14 @@ impl Job for Driver {
 pub(super) async fn store(
     node: &Node,
     before: &Upgrade,
-    progress: Progress,
+    mut progress: Progress,
     by: &str,
 ) -> Result<Upgrade, HubError> {
+    if !before.is_cluster()
+        && let Some(service) = node.catalog().services().await?.iter().find(|it| it.name == before.service)
+    {
+        reset_reassigned(before, service, &mut progress);
+    }
     let after = Upgrade { progress: progress.clone(), ..before.clone() };
     let (id, state, summary) = (after.id, view::state(&after), view::summary(&after));
     let update = UpdateUpgrade { id, revision: before.revision, progress, summary: summary.clone() };

@@ -19,6 +19,7 @@ mod view;
 mod workers;
 mod workload;
 
+pub use self::availability::check_replication;
 pub use self::driver::spawn;
 pub use self::gate::next_step;
 pub use self::plan::plan_services;

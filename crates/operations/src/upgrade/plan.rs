@@ -11,7 +11,7 @@ use node::Node;
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use super::{start, view};
+use super::{check_replication, start};
 use crate::admin::planner::Step;
 use crate::hosting;
 
@@ -23,6 +23,11 @@ pub async fn plan_services(
     steps: &mut Vec<Step>,
 ) -> Result<Vec<u32>, OperationError> {
     assess_drains(node, steps).await?;
+    for (_, commands) in &*steps {
+        if let [Command::SetReplication(change)] = commands.as_slice() {
+            check_replication(node, change).await?;
+        }
+    }
     if wanted.services.is_empty() {
         return Ok(Vec::new());
     }
@@ -58,7 +63,7 @@ pub async fn plan_services(
         }
         ids.push(upgrade.id);
         AdminOp::UpgradeService.rules().verb.clone_into(&mut shown.verb);
-        shown.detail += &format!("; as upgrade {} with {}", upgrade.id, view::policy_text(&upgrade));
+        shown.detail += &format!("; as upgrade {}", upgrade.id);
         let scale = ChangeService { definition: None, ..change.clone() };
         let mut commands =
             vec![Command::BeginUpgrade(Box::pin(start::prepare(node, upgrade, service, change)).await?)];

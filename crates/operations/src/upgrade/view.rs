@@ -42,7 +42,7 @@ pub(super) fn summary(upgrade: &Upgrade) -> String {
     format!("{} is {state}{}", title(upgrade), reason.map_or_else(String::new, |why| format!(": {why}")))
 }
 
-pub(super) fn policy_text(upgrade: &Upgrade) -> String {
+fn policy_text(upgrade: &Upgrade) -> String {
     let Policy { max_failed, max_stuck, max_restarts, max_unhealthy_percent, .. } = upgrade.policy;
     let policy = &upgrade.policy;
     let [observe, ready, unhealthy] =

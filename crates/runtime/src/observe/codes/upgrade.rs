@@ -39,11 +39,11 @@ super::codes! { UPGRADE_CODES
     Error UPGRADE_AMBIGUOUS "OL-8037" "several upgrades could be meant" {
         "No upgrade is in progress, and one other than the latest can still be rolled back."
         "Nothing was changed."
-        "Add the id from the message, as in `outlast upgrade rollback 2`."
+        "Repeat the command with one of the ids in the message as its argument."
     }
     Error STOP_ERASES_HUB "OL-8038" "a restart would erase a volatile hub" {
         "A volatile hub exists only in memory. With fewer than three replicas, it loses its quorum when one node restarts."
-        "Nothing was changed."
+        "A command is refused. A signal cannot be, so the node only logs the loss."
         "Give the hub three replicas, or accept the loss of its data with `--erase-volatile`."
     }
 }
