@@ -75,7 +75,7 @@ fn group(ctx: &Context<'_>, it: &Cause) -> Markup {
     };
     html! {
         div.cause id={ "cause-" (it.id) } {
-            a.total href=(url("instances", "")) aria-label={ "List " (plural(it.count, "instance")) } {
+            a.total href=(url("instances", "")) title={ "List " (plural(it.count, "instance")) } {
                 strong { (number(it.count)) } (view::badge(tone, &label(&it.status)))
             }
             div {
