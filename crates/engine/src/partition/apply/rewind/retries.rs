@@ -25,6 +25,15 @@ pub(super) struct Retries {
     pub(super) last_beside: BTreeSet<usize>,
     /// Maps each step's final failure to the position of its first attempt.
     pub(super) first_asked: BTreeMap<usize, usize>,
+    /// The position of the last action that is neither a retry nor its delay.
+    last_progress: usize,
+}
+
+impl Retries {
+    /// Whether a step used up its attempts with the failure at `at`, and only other steps' retries followed.
+    pub(super) fn is_exhausted_at_join(&self, step: &Step, at: usize) -> bool {
+        self.last_progress < step.asked && self.first_asked.get(&at).is_some_and(|first| *first < step.asked)
+    }
 }
 
 /// A turn's actions and the failures that it received.
@@ -91,6 +100,14 @@ pub(super) fn find(history: &History, reading: &Reading) -> Retries {
             (Role::TurnBegins | Role::Succeeds(_) | Role::Fails(..) | Role::Ends(_) | Role::Other, None) => {}
         }
     }
+    let is_delay =
+        |at| turns.get(&reading.turn_of(at)).is_some_and(|it| it.timers + it.at_once == it.retried);
+    let progress = history.iter().enumerate().rfind(|(at, (_, event))| match role(event) {
+        Role::Request(Name::Timer(_)) => !reading.final_timers.contains(*at) && !is_delay(*at),
+        Role::Request(_) | Role::OneWay => !again.contains_key(at),
+        Role::TurnBegins | Role::Succeeds(_) | Role::Fails(..) | Role::Ends(_) | Role::Other => false,
+    });
+    found.last_progress = progress.map_or(0, |(at, _)| at);
     turns.retain(|number, turn| reading.asking.contains(number) && turn.has_only_retries());
     Retries { last_beside: turns.into_values().flat_map(|turn| turn.last).collect(), ..found }
 }

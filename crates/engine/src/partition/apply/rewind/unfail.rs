@@ -270,8 +270,9 @@ pub(super) fn unfail(
             StepStatus::Open => !mutants::active(mutants::REWIND_KEEPS_OPEN_TASKS),
             StepStatus::Succeeded => false,
             StepStatus::Failed { at, turn } => {
-                let is_removed =
-                    !reading.is_passed(turn, asked_last) || go_from.is_some_and(|from| at >= from);
+                let is_removed = !reading.is_passed(turn, asked_last)
+                    || go_from.is_some_and(|from| at >= from)
+                    || (causes.is_some() && reading.retries.is_exhausted_at_join(step, at));
                 is_removed
                     && causes.as_ref().is_none_or(|causes| causes.include(&history, step))
                     && reading.is_unanswered(at, turn)
