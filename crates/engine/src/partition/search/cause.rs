@@ -62,9 +62,13 @@ fn start(text: &str) -> String {
 
 fn pattern(message: &str, id: &str) -> String {
     let is_word = |it: char| it.is_ascii_alphanumeric() || "-_@".contains(it);
+    // Such an id may occur in the text by chance. SDKs put a colon after a real mention.
+    let is_short_word = id.len() < 3 && id.bytes().all(|it| it.is_ascii_alphabetic());
+    let ends_id =
+        |after: &str| if is_short_word { after.starts_with(':') } else { !after.starts_with(is_word) };
     let (mut pattern, mut rest, mut follows_code_word) = (String::new(), message, false);
     while let Some(first) = rest.chars().next() {
-        let is_id = rest.strip_prefix(id).is_some_and(|after| !after.starts_with(is_word));
+        let is_id = rest.strip_prefix(id).is_some_and(ends_id);
         let length = if is_id { id.len() } else { rest.find(|it| !is_word(it)).unwrap_or(rest.len()) };
         let (word, after) = rest.split_at(length.max(first.len_utf8()));
         let is_code = follows_code_word && word.parse::<i16>().is_ok();
@@ -99,5 +103,6 @@ mod tests {
         ] {
             assert_eq!(pattern(message, "a/b"), expected);
         }
+        assert_eq!(pattern("a: not a card", "a"), "*: not a card");
     }
 }
