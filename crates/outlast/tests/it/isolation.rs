@@ -46,7 +46,7 @@ fn limits_are_validated_merged_and_kept_across_a_restart() {
     for (invalid, field) in [
         ("--activity mail --rate 0/s", "rate"),
         ("--activity mail --timeout 0s", "timeout"),
-        ("--max-work-item 1KiB", "max_work_item"),
+        ("--max-work-item 1KiB", "--max-work-item"),
     ] {
         let error = server.outlast(&limit(invalid)).failed_with(2);
         assert!(error.contains(field), "{error}");

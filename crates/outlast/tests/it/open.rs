@@ -124,7 +124,7 @@ fn new_user_exposes_a_node_by_following_the_guide() {
     assert!(server.stop().success());
 }
 
-/// Checks two-person approval of irreversible operations once a plan enables it. `elsewhere` is ann's status command.
+/// Checks two-person approval of irreversible operations once a plan enables it. `elsewhere` is ann's `hub list`.
 fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     let alone = "for name in bob cid; do outlast credential create $name --role operator --role recovery-admin > $name.token; done
         echo 'second_person = true' > two.toml
@@ -134,7 +134,7 @@ fn two_people_are_needed(dir: &Path, http: &str, elsewhere: &str) {
     shell(dir, http, alone).succeeded();
     let by = |who: &str, command: &str| {
         let elsewhere = elsewhere.replace("ann.token", &format!("{who}.token"));
-        shell(dir, "", &elsewhere.replace("outlast status", command))
+        shell(dir, "", &elsewhere.replace("outlast hub list", command))
     };
     let remove = "outlast hub remove old --confirm old";
     assert!(by("bob", remove).failed_with(5).contains("OL-2083"), "it needs two-person approval");
