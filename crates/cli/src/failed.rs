@@ -155,6 +155,10 @@ impl Failed {
         if self.is(&codes::ROUTE_NOT_FOUND) {
             return self.next("check --server and that no argument is empty; `outlast status` shows whether the server is older than this command");
         }
+        if self.happened.contains("unknown field") && !self.happened.starts_with("cannot read") {
+            return self
+                .next("the server is older than this command; omit that option, or upgrade the server");
+        }
         let field = self.happened.split([' ', ':']).next().unwrap_or_default();
         let (flag, rest) = (field.trim_matches('`').replace('_', "-"), &self.happened[field.len()..]);
         let is_field = field.contains(['_', '`']) || rest.starts_with(':') || rest.starts_with(" must");

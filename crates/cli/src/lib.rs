@@ -42,6 +42,9 @@ pub fn main(run_node: RunNode) -> ExitCode {
 fn run(invocation: Invocation, run_node: RunNode) -> Result<Exit, Failed> {
     invocation.notes.iter().for_each(|note| invocation.cli.global.hint(note));
     let (path, flags) = (invocation.path.clone(), invocation.flags.clone());
+    let (hubs, global) = (invocation.hubs.clone(), invocation.cli.global.clone());
     let cli = commands::hub_names::resolve(invocation)?;
-    commands::run(cli, run_node).map_err(|failed| failed.for_command(&path, &flags))
+    commands::run(cli, run_node).map_err(|failed| {
+        commands::hub_names::name_candidates(failed, &hubs, &global).for_command(&path, &flags)
+    })
 }

@@ -18,7 +18,7 @@ const READ_ONLY: &str = "count dead-letters diff dump explain get history list l
 const EQUIVALENT: [&str; 2] = ["pause suspend", "unpause unsuspend resume"];
 /// What people type, and the commands that do it. The first one that a group has is taken.
 const SYNONYMS: &[(&str, &str)] = &[
-    ("describe get show inspect info view status", "show get status peek list"),
+    ("describe get show inspect info view status result", "show get status peek list"),
     ("list ls ps search find query", "list status show"),
     ("log logs events", "logs history"),
     ("pause suspend stop", "suspend pause freeze"),
@@ -27,7 +27,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("delete remove rm del destroy", "delete remove purge drop revoke"),
     ("create add new", "create start init enqueue put"),
     ("start run", "start run trigger"),
-    ("retry", "rewind resend"),
+    ("retry rerun reset", "rewind resend"),
+    ("compare", "diff"),
     ("raise raise-event signal send", "raise signal"),
     ("set edit update", "put update"),
 ];

@@ -2,12 +2,12 @@
 //!
 //! Without an answer, as from an older server, a name is used as typed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use runtime::observe::codes;
 
-use crate::args::{Cli, Invocation};
+use crate::args::{Cli, Global, Invocation};
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
 
@@ -31,6 +31,26 @@ pub(crate) fn resolve(mut invocation: Invocation) -> Result<Cli, Failed> {
         Ok(Exit::Done)
     })?;
     invocation.respell(&spellings).map_err(|error| Failed::usage(error.to_string()))
+}
+
+/// If a hub was not found because several match its name, lists them instead of advising to create another.
+pub(crate) fn name_candidates(failed: Failed, typed: &BTreeSet<String>, global: &Global) -> Failed {
+    let mut hubs = Vec::new();
+    if failed.is(&codes::HUB_NOT_FOUND) {
+        // Without an answer, the server's advice stands.
+        drop(super::run_with_cleanup(async {
+            hubs = Client::of(global).send(api::show_session()).await?.value.hubs;
+            Ok(Exit::Done)
+        }));
+    }
+    let matching =
+        |name: &String| Vec::from_iter(hubs.iter().filter(|it| it.eq_ignore_ascii_case(name)).cloned());
+    match typed.iter().filter(|name| !hubs.contains(name)).map(matching).find(|it| it.len() > 1) {
+        Some(names) => {
+            failed.next(format!("use the exact name of one of these task hubs: {}", names.join(", ")))
+        }
+        None => failed,
+    }
 }
 
 async fn other_spelling(client: &Client, typed: &str, store: Option<&api::ArchiveQuery>) -> Option<String> {

@@ -27,7 +27,7 @@ pub(crate) struct Limit {
     #[arg(long, value_name = "DURATION", requires = "activity")]
     timeout: Option<String>,
     /// Largest work item for workers whose own limit is unknown, such as 64MiB. Raise their gRPC limit first
-    #[arg(long, value_name = "SIZE", conflicts_with = "activity")]
+    #[arg(long, value_name = "SIZE", value_parser = size, conflicts_with = "activity")]
     max_work_item: Option<String>,
     /// Starts with the ID of a finished instance: reject, replace_finished, or inherit the node setting
     #[arg(long, value_name = "POLICY", conflicts_with = "activity", value_parser = crate::args::choice::<api::IdReusePolicy>(&["reject", "replace_finished", "inherit"]))]
@@ -47,6 +47,12 @@ const COLUMNS: &[Column<api::ActivityLimit>] = &[
     column("RATE", |it, _| cell::plain(&it.rate)),
     column("TIMEOUT", |it, _| cell::plain(&it.timeout)),
 ];
+
+/// Normalizes a size, because older servers read only whole binary units.
+fn size(text: &str) -> Result<String, String> {
+    let bytes = runtime::values::size::parse(text).map_err(|why| format!("`{text}` {why}"))?;
+    Ok(if bytes.is_multiple_of(1 << 20) { format!("{}MiB", bytes >> 20) } else { format!("{bytes}B") })
+}
 
 impl Limit {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {

@@ -2,7 +2,6 @@
 //!
 //! Its `next` is the cursor after the last item, and its `as_of` is that of the stalest page.
 
-use clap::builder::RangedU64ValueParser;
 use serde::de::DeserializeOwned;
 
 use super::instance::local::hint_age;
@@ -15,8 +14,8 @@ use crate::output::Document;
 const PAGE_MAX: usize = 1000;
 
 /// Parses `--limit`.
-pub(crate) fn at_least_one() -> RangedU64ValueParser<usize> {
-    RangedU64ValueParser::new().range(1..)
+pub(crate) fn at_least_one() -> fn(&str) -> Result<usize, &'static str> {
+    |text| text.parse().ok().filter(|count| *count > 0).ok_or("use a whole number above 0")
 }
 
 /// Explains how to fetch the next page. The cursor is quoted because it may contain spaces.

@@ -79,7 +79,10 @@ fn age(seconds: i64) -> String {
 }
 
 fn visible(text: &str) -> String {
-    text.chars().map(|letter| if letter.is_control() { '\u{fffd}' } else { letter }).collect()
+    let reorders = |letter: char| matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.chars()
+        .map(|letter| if letter.is_control() || reorders(letter) { '\u{fffd}' } else { letter })
+        .collect()
 }
 
 #[cfg(test)]

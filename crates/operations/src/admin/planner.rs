@@ -243,7 +243,11 @@ async fn create<C: PlanContext>(
     let alone = (hub.replicas_target == 1)
         .then(|| "one replica: the hub is unavailable while its node is down".to_owned());
     let is_opened = hub.policy.as_ref().is_some_and(LeasePolicy::is_every_sites);
-    let step = step(("create-hub", name), detail, alone, Command::CreateHub(hub));
+    let twin = layout.hubs.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    let twin =
+        twin.map(|it| format!("a second hub, whose name differs from task hub {} only in case", it.name));
+    let danger = alone.into_iter().chain(twin).reduce(|one, other| format!("{one}; {other}"));
+    let step = step(("create-hub", name), detail, danger, Command::CreateHub(hub));
     Ok(if is_opened { to_every_site(name, step) } else { step })
 }
 

@@ -31,7 +31,7 @@ fn a_hub_is_found_in_any_case_and_mistakes_get_usable_advice() {
 
     for (line, code, advice) in [
         ("instance raise a late --hub orders", 1, "`outlast instance history a --hub Orders`"),
-        ("hub limit orders --max-work-item 3x", 2, "error: --max-work-item: "),
+        ("hub limit orders --max-work-item 3Gi", 2, "error: --max-work-item: "),
         ("instance start greet --input @/no/such/file", 2, "`outlast instance start --help`"),
     ] {
         let output = server.outlast(&words(line)).failed_with(code);
@@ -49,7 +49,7 @@ fn a_hub_is_found_in_any_case_and_mistakes_get_usable_advice() {
     run("hub undelete ORDERS");
     run("hub create orders --partitions 1");
     assert_eq!(run("hub show orders")["name"], "orders");
-    server.outlast(&words("hub delete ORDERS --yes")).failed_with(4);
+    assert!(server.outlast(&words("hub delete ORDERS --yes")).failed_with(4).contains("Orders, orders"));
 }
 
 #[test]
@@ -80,6 +80,8 @@ fn a_cluster_file_declares_the_app_and_limits_of_a_hub() {
         json!([{ "name": "x", "max_concurrent": 2, "rate": null, "timeout": null }])
     );
 
+    write("[hubs.A]");
+    assert!(server.outlast(&plan).succeeded().contains("differs from task hub a only in case"));
     write("app = 'other'");
     assert!(server.outlast(&plan).failed_with(2).contains("outlast lease handover a --app other"));
 }

@@ -96,12 +96,18 @@ impl Raise {
         if done.applied.as_ref().is_some_and(|it| !it.changed) {
             return Err(self.dropped(global).await);
         }
+        if done.applied.is_some() && !global.quiet && self.status(global).await == Some(api::Status::Failed) {
+            global.hint(&format!("warning: the instance has failed; unread events wait for `outlast instance rewind {} --hub {}`", api::shell_word(&self.id), global.hub));
+        }
         output::show_rows(&Document::list("instances", vec![done]), CHANGED, global)
     }
 
+    async fn status(&self, global: &Global) -> Option<api::Status> {
+        Some(Client::of(global).send(api::show_instance(&global.hub, &self.id)).await.ok()?.status)
+    }
+
     async fn dropped(&self, global: &Global) -> Failed {
-        let status =
-            Client::of(global).send(api::show_instance(&global.hub, &self.id)).await.ok().map(|it| it.status);
+        let status = self.status(global).await;
         let ending = status.map(|it| format!(" ({it})")).unwrap_or_default();
         let cause =
             format!("instance {:?} has ended{ending}, so event {:?} was dropped", self.id, self.event);

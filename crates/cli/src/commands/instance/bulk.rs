@@ -97,7 +97,8 @@ const PREVIEWED: &[Column<Previewed>] = &[
 
 async fn preview_ids(ids: &[String], request: &BulkRequest, global: &Global) -> Result<Exit, Failed> {
     let (client, mut rows, mut count) = (Client::of(global), Vec::new(), 0);
-    for id in ids {
+    let mut seen = std::collections::BTreeSet::new();
+    for id in ids.iter().filter(|id| seen.insert(*id)) {
         let api::Instance { id, status, waiting_for, .. } =
             client.send(api::show_instance(&global.hub, id)).await?.value;
         let is_blocked =

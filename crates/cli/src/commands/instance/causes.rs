@@ -50,8 +50,46 @@ pub(super) async fn list(
     if let Some(it) = all.causes.iter().find(|it| it.roots > 0 || !it.repair.is_for_roots()) {
         let (repair, hub, id) = (it.repair, &global.hub, &it.id);
         global.hint(&format!(
-            "once a cause is fixed, retry its instances: outlast instance {repair} --hub {hub} --cause {id}"
+            "once a cause is fixed, retry its instances: outlast instance {repair} --hub {hub} --cause {id}{}", filter_flags(&query)
         ));
     }
     Ok(Exit::Done)
+}
+
+/// The flags of a query's other conditions, so that the repair covers only the instances that were counted.
+fn filter_flags(query: &api::InstanceQuery) -> String {
+    let fields = serde_json::json!(query);
+    let mut flags = String::new();
+    for (field, value) in fields.as_object().into_iter().flatten().filter(|(field, _)| *field != "cause") {
+        let flag = field.replace('_', "-");
+        for value in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+            match value.as_str() {
+                Some("") if flag == "version" => flags += " --unversioned",
+                Some(text) => flags += &format!(" --{flag}={}", api::shell_word(text)),
+                None if value.as_bool() == Some(true) => flags += &format!(" --{flag}"),
+                None => {}
+            }
+        }
+    }
+    flags
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_repair_keeps_the_filter() {
+        let query = api::InstanceQuery {
+            prefix: Some("new one".into()),
+            tag: vec!["a".into(), "b".into()],
+            version: Some(String::new()),
+            roots: Some(true),
+            ..Default::default()
+        };
+        let flags = super::filter_flags(&query);
+        let wanted = [" --prefix='new one'", " --tag=a --tag=b", " --unversioned", " --roots"];
+        assert!(
+            wanted.iter().all(|it| flags.contains(it)) && flags.len() == wanted.concat().len(),
+            "{flags}"
+        );
+    }
 }
