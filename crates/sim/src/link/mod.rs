@@ -247,13 +247,17 @@ impl Run {
 
     async fn judge(self: &Arc<Self>) -> Result<(), Violation> {
         until(|| (self.now() >= SETTLED_BY).then_some(())).await;
-        let (transfers, mut listed) = (self.world().transfers()?, BTreeSet::new());
-        for transfer in &transfers {
+        let (mut transfers, mut listed) = (self.world().transfers()?, BTreeSet::new());
+        for transfer in &mut transfers {
             let loss = self.link_store(0).loss(transfer.id).await.ok().flatten().unwrap_or_default();
             let count = loss.requests.len() as u64;
             require(transfer.lost == Some(count), "ReceiptCoversTheLoss", || {
                 format!("{count} lost: {transfer:?}")
             })?;
+            // No disk is rolled back here, so a missing report excuses no loss.
+            if loss.note.is_empty() {
+                transfer.note.clear();
+            }
             listed.extend(loss.requests.iter().filter_map(|it| it.id.parse::<u64>().ok()));
             let marks = &mut self.world().marks;
             marks.reach_times("switchover completed", (!transfer.is_failover()).into());
