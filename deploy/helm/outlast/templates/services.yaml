@@ -1,4 +1,10 @@
 {{- $service := .Values.service | default dict }}
+{{- $type := $service.type | default "ClusterIP" }}
+{{- if and (or $service.loadBalancerClass $service.loadBalancerSourceRanges) (ne $type "LoadBalancer") }}
+{{- fail "service.loadBalancerClass and service.loadBalancerSourceRanges need service.type=LoadBalancer" }}
+{{- else if and $service.externalTrafficPolicy (eq $type "ClusterIP") }}
+{{- fail "service.externalTrafficPolicy needs service.type=LoadBalancer or NodePort" }}
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
