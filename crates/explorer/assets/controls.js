@@ -49,6 +49,10 @@ document.addEventListener("change", ({ target }) => {
   const [all, ...rows] = [...target.form.querySelectorAll("input")].filter((input) => input.type === "checkbox");
   if (target === all) rows.forEach((row) => (row.checked = all.checked));
   all.checked = rows.every((row) => row.checked);
+  const verbs = rows.filter((row) => row.checked).flatMap((row) => row.dataset.verbs?.split(" "));
+  for (const button of target.form.querySelectorAll("button")) {
+    button.hidden = button.name === "verb" && !verbs.includes(button.value);
+  }
 });
 
 let previousKey = "";

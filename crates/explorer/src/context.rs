@@ -29,6 +29,8 @@ impl<'a> Context<'a> {
     pub(crate) fn new(api: Client<'a>, session: Session, params: &Params) -> Self {
         let usual = session.hubs.iter().find(|hub| *hub == "default").or(session.hubs.first());
         let hub = params.optional("hub").or(usual.cloned()).unwrap_or_else(|| "default".to_owned());
+        let spellings = Vec::from_iter(session.hubs.iter().filter(|it| it.eq_ignore_ascii_case(&hub)));
+        let hub = if let [only] = spellings[..] { only.clone() } else { hub };
         let (now, reads_locally) = (millis(api.host.now()), AtomicBool::new(!session.serving));
         Self { params: params.with(&[("hub", &hub)]), api, session, hub, now, reads_locally }
     }

@@ -26,7 +26,8 @@ pub(crate) enum Reply {
     Text(String),
     /// A JSON attachment.
     Download {
-        name: &'static str,
+        /// Must be safe in a header without quotes.
+        name: String,
         json: String,
     },
 }

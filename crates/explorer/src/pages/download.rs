@@ -16,7 +16,7 @@ pub(crate) async fn file(ctx: &Context<'_>) -> Result<Reply> {
     let id = ctx.params.required("id")?;
     let instance = ctx.read(api::show_instance(&ctx.hub, id));
     let (name, value) = match ctx.params.get("part") {
-        "history" => return Ok(Reply::Download { name: "history", json: history(ctx, id).await? }),
+        "history" => return Ok(attachment(id, "history", history(ctx, id).await?)),
         "input" => ("input", instance.await?.input),
         "output" => ("output", instance.await?.output),
         "status" => ("custom-status", instance.await?.custom_status),
@@ -27,7 +27,13 @@ pub(crate) async fn file(ctx: &Context<'_>) -> Result<Reply> {
         other => return Err(invalid(format!("there is no part {other:?}"))),
     };
     let value = value.ok_or_else(|| not_found(format!("{id:?} has no {name}")))?;
-    Ok(Reply::Download { name, json: Box::<str>::from(value).into() })
+    Ok(attachment(id, name, Box::<str>::from(value).into()))
+}
+
+fn attachment(id: &str, part: &str, json: String) -> Reply {
+    let id: String =
+        id.chars().take(100).map(|it| if it.is_ascii_alphanumeric() { it } else { '-' }).collect();
+    Reply::Download { name: format!("{part}-{id}"), json }
 }
 
 /// A JSON array with one event per line.

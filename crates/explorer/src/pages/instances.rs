@@ -7,7 +7,7 @@ use super::{failures, filters, overview, selection};
 use crate::actions;
 use crate::client::Result;
 use crate::context::Context;
-use crate::view::format::{between, clip, label, number, parse_time, relative};
+use crate::view::format::{between, clip, label, number, parse_time, relative, rfc3339};
 use crate::view::{self, Page, Tone, value};
 
 pub(super) const PAGE_SIZE: usize = 50;
@@ -77,7 +77,33 @@ async fn search(ctx: &Context<'_>) -> Result<InstanceList> {
         }
         query.cursor = page.next;
     }
+    add_failures(ctx, &mut found.instances).await;
     Ok(found)
+}
+
+/// A list has failures only together with all payloads, so just the failed rows are read again.
+async fn add_failures(ctx: &Context<'_>, rows: &mut [Instance]) {
+    let created: Vec<i64> = rows
+        .iter()
+        .filter(|it| it.status == Status::Failed)
+        .filter_map(|it| parse_time(&it.created_at))
+        .collect();
+    let (Some(&first), Some(&last)) = (created.iter().min(), created.iter().max()) else { return };
+    let query = api::InstanceQuery {
+        status: Some("failed".to_owned()),
+        created_from: Some(rfc3339(first)),
+        created_before: Some(rfc3339(last + 1)),
+        sort: Some(sort(ctx)),
+        values: true,
+        limit: Some(2 * PAGE_SIZE),
+        cursor: None,
+        ..filters::query(&ctx.params)
+    };
+    for failed in ctx.read(api::list_instances(&ctx.hub, &query)).await.unwrap_or_default().instances {
+        if let Some(row) = rows.iter_mut().find(|it| it.id == failed.id && it.status == failed.status) {
+            row.failure = failed.failure;
+        }
+    }
 }
 
 fn status_tabs(ctx: &Context<'_>, hub: Option<&Hub>) -> Markup {
@@ -120,7 +146,7 @@ fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
     let rows = html! {
         @for it in instances {
             tr id={ "row-" (api::percent_encode(&it.id)) } {
-                td { input type="checkbox" name="id" value=(it.id) aria-label={ "Select " (it.id) }; }
+                td { (selection::checkbox(it)) }
                 td { (view::status(it.status)) }
                 td { (view::instance_link(ctx, &it.id)) }
                 td {
@@ -130,7 +156,7 @@ fn table(ctx: &Context<'_>, instances: &[Instance]) -> Markup {
                 td { (relative(&it.created_at, ctx.now)) }
                 td.nowrap { (duration(it, ctx.now)) }
                 td.muted {
-                    @if let Some(failure) = &it.failure { (value::readable(&failure.message, 70)) " " }
+                    @if let Some(failure) = &it.failure { (value::readable(&failure.message, 100)) " " }
                     @if let Some(waiting) = &it.waiting_for {
                         (clip(&super::instance::waiting(waiting), 70)) " "
                     }

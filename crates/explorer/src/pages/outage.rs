@@ -29,10 +29,17 @@ const CONSEQUENCES: [&str; 10] = [
 ];
 
 /// The codes that show the loss. Empty if the node has a quorum, or its status does not explain why not.
-pub(super) fn codes(status: &NodeStatus) -> Vec<&'static str> {
-    let has = |code: &str| status.warnings.iter().any(|it| it.code == code);
-    let is_lost = has(NOT_SERVING) || (has(QUORUM_LOST) && has(CATALOG_UNAVAILABLE));
-    [NOT_SERVING, QUORUM_LOST].into_iter().filter(|code| is_lost && has(code)).collect()
+pub(super) fn codes(status: &NodeStatus, nodes: &[ClusterNode]) -> Vec<&'static str> {
+    let count = |code: &str| status.warnings.iter().filter(|it| it.code == code).count();
+    let members = nodes.iter().filter(|it| it.state != ClusterNodeState::Removed).count();
+    // The node takes some seconds to declare the loss.
+    let is_minority = count(QUORUM_LOST) > 0 || (members > 0 && 2 * count(NODE_UNRESPONSIVE) >= members);
+    let is_lost = count(NOT_SERVING) > 0 || (is_minority && count(CATALOG_UNAVAILABLE) > 0);
+    [NOT_SERVING, QUORUM_LOST, CATALOG_UNAVAILABLE]
+        .into_iter()
+        .filter(|code| is_lost && count(code) > 0)
+        .take(2)
+        .collect()
 }
 
 /// Keeps the findings that have another cause, such as a full disk.

@@ -40,7 +40,8 @@ pub(crate) async fn page(ctx: &Context<'_>) -> Page {
     if let (Ok(status), Ok(health)) = (&status, &mut health) {
         drop_duplicates(&status.warnings, health);
     }
-    let codes = status.as_ref().map(outage::codes).unwrap_or_default();
+    let codes =
+        status.as_ref().map(|it| outage::codes(it, nodes.as_deref().unwrap_or_default())).unwrap_or_default();
     if !codes.is_empty()
         && let Ok(status) = &mut status
     {

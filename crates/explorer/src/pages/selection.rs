@@ -16,7 +16,16 @@ use crate::view::{self, Page, Tone};
 /// Each read holds an instance's payloads.
 const CONCURRENT_READS: usize = 5;
 
-/// The buttons of a form whose checkboxes are named `id`.
+pub(super) fn checkbox(instance: &api::Instance) -> Markup {
+    let allowed = BulkAction::ALL.into_iter().filter(|action| super::instance::allows(instance, *action));
+    let verbs = Vec::from_iter(allowed.map(BulkAction::as_str)).join(" ");
+    html! {
+        input type="checkbox" name="id" value=(instance.id) data-verbs=(verbs)
+            aria-label={ "Select " (instance.id) };
+    }
+}
+
+/// The buttons of the form that holds the checkboxes.
 pub(super) fn toolbar(ctx: &Context<'_>) -> Markup {
     html! {
         div.selection {

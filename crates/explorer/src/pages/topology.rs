@@ -119,6 +119,7 @@ pub(super) fn findings(ctx: &Context<'_>, health: &ClusterHealth, subject: &str)
             tr {
                 td { (view::health(Some(finding.health))) }
                 td {
+                    @if finding.source == "outlast" && finding.property == "replicas" { "Replicas: " }
                     (view::prose(&finding.description))
                     @if finding.source != "outlast" {
                         p.muted { (clip(&finding.source, 40)) ": " (clip(&finding.property, 40)) }

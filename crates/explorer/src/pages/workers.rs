@@ -10,6 +10,12 @@ use crate::view::format::{millis, or, relative};
 use crate::view::{self, Page, Tone};
 
 pub(crate) async fn page(ctx: &Context<'_>) -> Result<Page> {
+    if !ctx.session.serving {
+        return Ok(Page::live(
+            "Workers",
+            view::empty("No work is dispatched here", "Open this page on a node that is serving."),
+        ));
+    }
     let (hub, list, limits) = tokio::join!(
         ctx.api.call(api::show_hub(&ctx.hub)),
         ctx.api.call(api::list_workers(&ctx.hub)),

@@ -29,6 +29,7 @@ async function reachTheFailedStepOfAFanOutWithinFourClicks() {
   await checkAccessibility();
 
   const [download] = await Promise.all([page.waitForEvent("download"), follow("Download history")]);
+  assert.equal(download.suggestedFilename(), "history-album.json");
   const events = JSON.parse(readFileSync(await download.path(), "utf8"));
   assert.equal(events.filter(({ kind }) => kind === "TaskScheduled").length, 5_000);
 }
@@ -49,7 +50,8 @@ async function repairOneCause() {
 }
 
 async function actOnSelectedRows() {
-  await page.goto("instances");
+  await page.goto("instances?hub=DEFAULT");
+  await see("not a JPEG", "#row-album");
   assert.deepEqual(await listed(), ["c", "a", "b", "album"]);
   await page.getByLabel("Select all rows").check();
   await page.getByLabel("Select a", { exact: true }).uncheck();
