@@ -77,9 +77,8 @@ fn summary(it: &FanOut) -> String {
 fn with_members(step: &Step) -> Vec<Step> {
     let mut rows = vec![step.clone()];
     if let Some(FanOut { failures, slowest, .. }) = &step.fan_out {
-        let slow = slowest.iter().filter(|it| failures.iter().all(|failed| failed.number != it.number));
         rows.extend(failures.iter().map(|it| Step { name: "  (failed)".to_owned(), ..it.clone() }));
-        rows.extend(slow.map(|it| Step { name: "  (slowest)".to_owned(), ..it.clone() }));
+        rows.extend(slowest.iter().map(|it| Step { name: "  (slowest)".to_owned(), ..it.clone() }));
     }
     rows
 }

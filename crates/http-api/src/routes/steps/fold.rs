@@ -12,6 +12,7 @@ use engine::time::Timestamp;
 use operations::admin::convert::parse_time;
 
 const NAME_CHARS_MAX: usize = 200;
+const FAN_OUT_MIN: usize = 10;
 
 #[derive(Clone, Copy)]
 pub(super) struct Attempt {
@@ -47,6 +48,20 @@ pub(super) struct Group {
     pub(super) calls: Vec<usize>,
     open: usize,
     turn_start: Option<Timestamp>,
+    /// The group of the timers that followed its failures.
+    delays: Option<usize>,
+    /// From this many calls on, it is shown as one row.
+    collapses_at: usize,
+}
+
+impl Group {
+    fn new(kind: StepKind, name: String, turn_start: Option<Timestamp>) -> Self {
+        Self { kind, name, calls: Vec::new(), open: 0, turn_start, delays: None, collapses_at: FAN_OUT_MIN }
+    }
+
+    pub(super) fn is_collapsed(&self) -> bool {
+        self.calls.len() >= self.collapses_at
+    }
 }
 
 /// Links a result to its call.
@@ -71,6 +86,8 @@ pub(super) struct Fold {
     open: BTreeMap<CallId, usize>,
     /// Signature, task id and index of the calls that a retry can continue.
     failed: BTreeSet<(u64, Option<i32>, usize)>,
+    /// The fan-out of each failure in this turn that no timer has followed yet.
+    awaiting_delay: Vec<usize>,
     latest_groups: BTreeMap<(StepKind, String), usize>,
 }
 
@@ -79,7 +96,10 @@ impl Fold {
         let Some(at) = parse_time("at", &event.at).ok().or(self.turn_start) else { return };
         let name = event.name.as_deref().unwrap_or_default();
         match event.kind.as_str() {
-            "OrchestratorStarted" => self.turn_start = Some(at),
+            "OrchestratorStarted" => {
+                self.turn_start = Some(at);
+                self.awaiting_delay.clear();
+            }
             "TaskScheduled" => self.begin(event, at, StepKind::Activity, name),
             "SubOrchestrationInstanceCreated" => self.begin(event, at, StepKind::Child, name),
             "EntityOperationCalled" => self.begin(event, at, StepKind::Entity, name),
@@ -153,11 +173,23 @@ impl Fold {
     }
 
     fn group_for(&mut self, kind: StepKind, name: &str) -> usize {
+        if kind == StepKind::Timer
+            && let Some(fan_out) = self.awaiting_delay.pop()
+        {
+            let unused = self.groups.len();
+            let delays = *self.groups[fan_out].delays.get_or_insert(unused);
+            if delays == unused {
+                self.groups.push(Group { collapses_at: 2, ..Group::new(kind, name.to_owned(), None) });
+            } else {
+                self.groups[delays].name = format!("retry delays of {}", self.groups[fan_out].name);
+            }
+            return delays;
+        }
         let (name, turn_start) = (name.chars().take(NAME_CHARS_MAX).collect::<String>(), self.turn_start);
         let latest = self.latest_groups.entry((kind, name.clone())).or_insert(usize::MAX);
         if self.groups.get(*latest).is_none_or(|it| it.open == 0 && it.turn_start != turn_start) {
             *latest = self.groups.len();
-            self.groups.push(Group { kind, name, calls: Vec::new(), open: 0, turn_start });
+            self.groups.push(Group::new(kind, name, turn_start));
         }
         *latest
     }
@@ -170,6 +202,7 @@ impl Fold {
         self.groups[call.group].open -= 1;
         if state == StepState::Failed {
             self.failed.insert((call.signature, event.task, index));
+            self.awaiting_delay.extend(self.groups[call.group].is_collapsed().then_some(call.group));
         }
     }
 }

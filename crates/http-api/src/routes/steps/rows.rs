@@ -4,13 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use api::{FanOut, Step, StepAttempt, StepFilter, StepQuery, StepState};
+use api::{FanOut, Step, StepAttempt, StepFilter, StepKind, StepQuery, StepState};
 use engine::time::Timestamp;
 use operations::admin::convert::time;
 
 use super::fold::{Attempt, Call, Fold, Group};
 
-const FAN_OUT_MIN: usize = 10;
 const FAILURES_MAX: usize = 5;
 const SLOWEST_MAX: usize = 3;
 /// Attempts of a step in a list, and of one that is requested by number.
@@ -38,9 +37,8 @@ pub(super) fn select(
             && call.start() <= *period.end()
             && call.last.end.is_none_or(|end| end >= *period.start())
     };
-    let is_collapsed = |call: &Call| {
-        query.step.or(query.fan_out).is_none() && fold.groups[call.group].calls.len() >= FAN_OUT_MIN
-    };
+    let is_collapsed =
+        |call: &Call| query.step.or(query.fan_out).is_none() && fold.groups[call.group].is_collapsed();
     let mut seen = BTreeSet::new();
     let mut rows: Vec<&Call> = fold.calls.iter().filter(is_match).collect();
     rows.retain(|call| !is_collapsed(call) || seen.insert(call.group));
@@ -86,7 +84,8 @@ fn fan_out(fold: &Fold, group: &Group) -> Step {
     let calls: Vec<&Call> = group.calls.iter().map(|index| &fold.calls[*index]).collect();
     let with_state = |state: StepState| calls.iter().copied().filter(move |it| it.last.state == state);
     let listed = |call: &Call| step(group, call, LISTED_ATTEMPTS_MAX);
-    let mut ended: Vec<&Call> = calls.iter().copied().filter(|it| it.last.result_event.is_some()).collect();
+    let does_work = matches!(group.kind, StepKind::Activity | StepKind::Child | StepKind::Entity);
+    let mut ended: Vec<&Call> = with_state(StepState::Completed).filter(|_| does_work).collect();
     ended.sort_by_key(|it| Reverse(millis(it.start(), it.last.end)));
     let summary = FanOut {
         count: calls.len(),
@@ -120,11 +119,12 @@ mod tests {
 
     use super::*;
 
-    /// Each event is a kind, a task id and an input, and has a turn and a second of its own.
+    /// Each event is a kind, a task id and an input, and has a second of its own. All but timers begin a turn.
     fn rows(events: &[(&str, i32, i32)], query: &StepQuery) -> Vec<Step> {
         let mut fold = Fold::default();
         for (number, (kind, task, input)) in (1_u32..).zip(events) {
-            for kind in ["OrchestratorStarted", *kind] {
+            for kind in ["OrchestratorStarted", *kind].into_iter().skip(usize::from(*kind == "TimerCreated"))
+            {
                 fold.add(&HistoryEvent {
                     number: number.into(),
                     at: time(Timestamp::new(number.into(), 0)),
@@ -166,8 +166,15 @@ mod tests {
         assert_eq!((numbers(&all), all[0].state), (vec![1], StepState::Failed));
         let summary = all[0].fan_out.as_ref().unwrap();
         assert_eq!([summary.count, summary.completed, summary.failed, summary.open], [12, 2, 1, 9]);
-        assert_eq!((numbers(&summary.failures), numbers(&summary.slowest)), (vec![8], vec![3, 8, 10]));
+        assert_eq!((numbers(&summary.failures), numbers(&summary.slowest)), (vec![8], vec![3, 10]));
         let failed = StepQuery { fan_out: Some(1), only: Some(StepFilter::Failed), ..StepQuery::default() };
         assert_eq!(numbers(&rows(&events, &failed)), [8]);
+
+        events.extend(
+            (3..6).flat_map(|n| [("TaskFailed", n, 0), ("TimerCreated", 20, 0), ("TimerFired", 20, 0)]),
+        );
+        events.push(("TimerCreated", 21, 0));
+        let sizes = rows(&events, &StepQuery::default()).into_iter().map(|it| it.fan_out.map(|it| it.count));
+        assert_eq!(Vec::from_iter(sizes), [Some(12), Some(3), None], "retry delays are one row");
     }
 }
