@@ -49,17 +49,17 @@ pub enum TokenError {
     Malformed,
     #[error("the token's signature matches no key of the OIDC provider")]
     Signature,
-    #[error("the token's issuer is not oidc.issuer")]
+    #[error("the token's issuer is not the issuer of [oidc] or of an [oidc.NAME] section")]
     Issuer,
-    #[error("the token's audience is not in oidc.audience")]
+    #[error("the token's audience is not in the `audience` setting of its OIDC provider")]
     Audience,
-    #[error("the token lacks iss, aud, exp or the claim named by oidc.name_claim")]
+    #[error("the token lacks iss, aud, exp or the claim named by its OIDC provider's `name_claim` setting")]
     MissingClaim,
     #[error("the token has expired")]
     Expired,
     #[error("the token is not valid yet; check the clocks")]
     NotYetValid,
-    #[error("the token has no role: no value of its oidc.role_claims is mapped by oidc.roles")]
+    #[error("the token has no role: its OIDC provider's `roles` setting maps no value of its `role_claims`")]
     NoRole,
     #[error("the token cannot be checked, because the OIDC provider's keys are unavailable")]
     ProviderUnavailable,

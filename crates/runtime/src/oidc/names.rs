@@ -25,6 +25,11 @@ pub(super) fn caller_name(section: &str, claim: &str) -> String {
     format!("{readable}-{}", digest(claim))
 }
 
+/// The section of the provider that issued an OIDC caller's name.
+pub(super) fn section(name: &str) -> &str {
+    name.strip_prefix("oidc_").and_then(|it| it.split('.').next()).unwrap_or_default()
+}
+
 /// Identifies the person behind a caller's name, whichever provider issued the claim. `None` if no OIDC caller can
 /// have this name.
 pub fn person(name: &str) -> Option<String> {

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use platform::Disk;
 use serde_json::Value;
 
+use super::names::section;
 use super::{Provider, TokenError, person};
 use crate::config::Config;
 use crate::tasks::Supervisor;
@@ -61,14 +62,18 @@ impl Providers {
     }
 
     /// Why two callers with different names do not count as two people, if so.
-    pub fn approval_conflict(&self, requester: &str, approver: &str) -> Option<&'static str> {
+    pub fn approval_conflict(&self, requester: &str, approver: &str) -> Option<String> {
         if person(requester)? == person(approver)? {
-            return Some("the same person made this request through another OIDC provider");
+            return Some("the same person made this request through another OIDC provider".to_owned());
         }
-        self.0.iter().any(|it| it.has_pairwise_names()).then_some(
-            "the OIDC provider gives a person another `sub` in each application, so it cannot tell people apart; \
-             set oidc.name_claim to a claim that is the same in all of a person's tokens",
-        )
+        let has_both =
+            |it: &&Arc<Provider>| [requester, approver].map(section) == [it.config.section.as_str(); 2];
+        let issuer =
+            self.0.iter().find(has_both).filter(|it| it.has_pairwise_names())?.config.issuer.as_ref()?;
+        Some(format!(
+            "{issuer} gives a person another `sub` in each application; \
+             set its name_claim to a claim that is the same in all of a person's tokens"
+        ))
     }
 }
 

@@ -6,7 +6,7 @@ use engine::catalog::{CredentialView, is_node_name};
 use engine::time::Timestamp;
 use serde_json::{Value, json};
 
-use super::names::caller_name;
+use super::names::{caller_name, section};
 use super::{TokenError, claims, person};
 use crate::auth::{Action, Principal, Resource, authorize};
 use crate::config::{Loader, Profile};
@@ -120,6 +120,7 @@ fn another_provider_has_its_own_roles_and_names_but_the_same_people() {
         let (first, second) = (caller_name("", claim), caller_name("pods", claim));
         assert!(first != second && is_node_name(&second), "{second}");
         assert_eq!(person(&first).unwrap(), person(&second).unwrap());
+        assert_eq!((section(&first), section(&second)), ("", "pods"));
         assert_ne!(person(&first), person("oidc.bob"));
     }
     assert_eq!(person("oidc-test-client"), None);
