@@ -3,6 +3,7 @@
 //! Exits with 6 if the server is unreachable or not ready, so scripts can use it as a readiness check.
 
 use clap::Args;
+use runtime::observe::codes;
 
 use super::hub;
 use super::link::status::LINK;
@@ -38,6 +39,29 @@ fn text(status: &Document<api::NodeStatus>, style: &FormatOptions) -> String {
     }
 }
 
+/// On a node without a quorum, keeps one warning and one impact for that. Returns the number of warnings dropped.
+fn fold_quorum_loss(warnings: &mut Vec<api::Warning>, degraded: &mut Vec<api::Degraded>) -> usize {
+    let find = |code: &codes::Code| warnings.iter().find(|it| it.code == code.id).cloned();
+    let declared = find(&codes::CATALOG_SILENT).and(find(&codes::QUORUM_LOST));
+    let impact = if declared.is_some() { codes::QUORUM_LOST.id } else { codes::NOT_SERVING.id };
+    // The first names the unreachable nodes.
+    let Some(cause) = find(&codes::NOT_SERVING).or(declared) else { return 0 };
+    let related = [
+        &codes::NOT_SERVING,
+        &codes::QUORUM_LOST,
+        &codes::CATALOG_SILENT,
+        &codes::NODE_SILENT,
+        &codes::PARTITION_LEADERLESS,
+        &codes::LEASE_UNOWNED,
+    ];
+    let is_related = |code: &str| related.iter().any(|it| it.id == code);
+    let before = warnings.len();
+    warnings.retain(|it| !is_related(&it.code));
+    warnings.insert(0, cause);
+    degraded.retain(|it| it.because == impact || !is_related(&it.because));
+    before - warnings.len()
+}
+
 fn head(status: &api::NodeStatus, style: &FormatOptions) -> String {
     let api::NodeStatus { version, node, data_dir, .. } = status;
     let ready = if status.ready { "ready" } else { "NOT READY" };
@@ -47,11 +71,17 @@ fn head(status: &api::NodeStatus, style: &FormatOptions) -> String {
         format!("outlast {version} · node {node} · {ready} · started {started} · data in {data_dir}"),
         format!("grpc {} · http {}", addresses(&status.grpc), addresses(&status.http)),
     ];
-    for api::Warning { code, detail, next } in &status.warnings {
+    let (mut warnings, mut degraded) = (status.warnings.clone(), status.degraded.clone());
+    let folded =
+        if matches!(style.form, Form::Wide) { 0 } else { fold_quorum_loss(&mut warnings, &mut degraded) };
+    for api::Warning { code, detail, next } in &warnings {
         lines.push(format!("warning {code}: {detail} · next: {next}"));
     }
-    for api::Degraded { because, stops, goes_on } in &status.degraded {
+    for api::Degraded { because, stops, goes_on } in &degraded {
         lines.push(format!("degraded by {because} · unavailable: {stops} · still working: {goes_on}"));
+    }
+    if folded > 0 {
+        lines.push(format!("{folded} more with the same cause: outlast status -o wide"));
     }
     for api::Warning { detail, next, .. } in &status.notices {
         lines.push(format!("notice: {detail} · next: {next}"));
@@ -64,6 +94,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_lost_quorum_is_stated_once_and_hides_no_other_problem() {
+        let fold = |codes: &str| {
+            let warning = |code: &str| api::Warning { code: code.to_owned(), ..Default::default() };
+            let mut warnings = Vec::from_iter(codes.split(' ').map(warning));
+            fold_quorum_loss(&mut warnings, &mut Vec::new());
+            Vec::from_iter(warnings.into_iter().map(|it| it.code)).join(" ")
+        };
+        assert_eq!(fold("OL-7040 OL-7040 OL-S008 OL-4009 OL-5031 OL-5033 OL-5032"), "OL-4009 OL-S008");
+        assert_eq!(fold("OL-7040 OL-5033"), "OL-7040 OL-5033", "only a partition has lost its quorum");
+    }
 
     #[test]
     fn status_fits_a_screen_and_names_what_is_wrong() {
