@@ -63,6 +63,7 @@ pub(super) fn words(command: &str) -> Vec<String> {
         }
     }
     words.retain(|word| !word.is_empty());
+    words.iter_mut().filter(|word| word.as_str() == "SIZE").for_each(|word| *word = "1MiB".into());
     let stands_for_number = ["ID", "NUMBER", "SECONDS", "DURATION", "PARTITION"];
     words
         .iter_mut()
