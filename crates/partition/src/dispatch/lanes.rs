@@ -200,6 +200,8 @@ pub(super) struct Lanes {
     missed: BTreeSet<PartitionId>,
     /// Quotas that allow no further delivery.
     exhausted: BTreeSet<String>,
+    /// By kind and a checksum of the name, how often a lane with several classes was created.
+    creations: PerKind<BTreeMap<u8, usize>>,
 }
 
 /// The next element of `set` after `turn`, wrapping around. Stores it in `turn`.
@@ -268,7 +270,17 @@ impl Lanes {
             }
             return *id;
         }
-        let classes = self.classes.ids_where(|class| class.taker.accepts(&key));
+        let mut classes = self.classes.ids_where(|class| class.taker.accepts(&key));
+        // Under light load each item has a new lane. The oldest class would get them all, and a new release none.
+        if let count @ 2.. = classes.len() {
+            let creations = self
+                .creations
+                .of_mut(key.kind)
+                .entry(key.name.bytes().fold(0, u8::wrapping_add))
+                .or_default();
+            classes.rotate_left(*creations % count);
+            *creations = creations.wrapping_add(1);
+        }
         let (waiting, short) = (FairQueue::default(), BTreeSet::new());
         let is_blocked = key.is_blocked_by(&self.exhausted);
         let lane = Lane { key: key.clone(), waiting, is_blocked, members: 1, classes, short, full: 0 };
