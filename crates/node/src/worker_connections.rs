@@ -1,9 +1,9 @@
 //! Counts the work of each worker connection, so that an upgrade can judge a hosted service by its own results.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use partition::dispatch::{Filter, Kind};
 
@@ -14,7 +14,7 @@ pub const NAMES_MAX: usize = 200;
 #[derive(Debug, Clone, Copy)]
 pub enum WorkEvent {
     Delivered,
-    /// The worker has not registered it.
+    /// The worker has not registered it, or it is the retry of a failure that was already counted.
     Declined,
     Succeeded,
     Failed,
@@ -22,6 +22,53 @@ pub enum WorkEvent {
 
 /// For turns, activities and entity operations, the count of each [`WorkEvent`].
 pub type WorkCounts = [[u64; 4]; 3];
+
+/// The activities of a connection. A task is a hash of instance, name and input, which its retries share.
+#[derive(Debug, Default)]
+pub struct Activities {
+    /// Task and name, by the hash of the completion token.
+    pub running: BTreeMap<u64, (u64, String)>,
+    /// Names by task.
+    pub failed: BTreeMap<u64, String>,
+    /// The names that have succeeded.
+    pub succeeded: BTreeSet<String>,
+    /// A result was not recorded, so only the connection's counts are reliable.
+    pub is_incomplete: bool,
+}
+
+impl Activities {
+    const RUNNING_MAX: usize = 10_000;
+    const RESULTS_MAX: usize = 1_000;
+
+    /// Records a delivery.
+    pub fn start(&mut self, token: u64, task: u64, name: String) {
+        if self.running.len() < Self::RUNNING_MAX {
+            self.running.insert(token, (task, name));
+        }
+    }
+
+    /// Records a result, and returns what to count.
+    pub fn finish(&mut self, token: u64, event: WorkEvent) -> WorkEvent {
+        let Some((task, name)) = self.running.remove(&token) else {
+            self.is_incomplete = true;
+            return event;
+        };
+        match event {
+            WorkEvent::Failed if self.failed.contains_key(&task) => return WorkEvent::Declined,
+            WorkEvent::Failed => {
+                if self.failed.len() == Self::RESULTS_MAX {
+                    self.failed.clear();
+                    self.is_incomplete = true;
+                }
+                self.failed.insert(task, name);
+            }
+            WorkEvent::Succeeded if self.succeeded.len() == Self::RESULTS_MAX => self.is_incomplete = true,
+            WorkEvent::Succeeded => self.succeeded.extend([name]),
+            WorkEvent::Delivered | WorkEvent::Declined => {}
+        }
+        event
+    }
+}
 
 /// A gRPC connection that has asked for work or returned a result.
 #[derive(Debug, Default)]
@@ -36,6 +83,7 @@ pub struct WorkerConnection {
     streams: Arc<()>,
     names: Mutex<BTreeSet<String>>,
     counts: [[AtomicU64; 4]; 3],
+    activities: Option<Mutex<Activities>>,
 }
 
 impl WorkerConnection {
@@ -48,6 +96,11 @@ impl WorkerConnection {
             Kind::Batch => operations,
         };
         counts[event as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// `None` unless the node hosts services.
+    pub fn activities(&self) -> Option<MutexGuard<'_, Activities>> {
+        self.activities.as_ref().map(|it| it.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The counts since the connection was opened.
@@ -94,9 +147,15 @@ impl WorkerConnections {
         address: Option<SocketAddr>,
         credential: Option<String>,
         hub: String,
+        is_host: bool,
     ) -> Arc<WorkerConnection> {
-        let connection =
-            Arc::new(WorkerConnection { address, credential, hub, ..WorkerConnection::default() });
+        let connection = Arc::new(WorkerConnection {
+            address,
+            credential,
+            hub,
+            activities: is_host.then(Mutex::default),
+            ..WorkerConnection::default()
+        });
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() == all.capacity() {
             all.retain(|it| it.strong_count() > 0);

@@ -58,6 +58,11 @@ impl Apply {
         }
         for id in planned.upgrades.iter().filter(|_| planned.applied && !no_wait) {
             let ended = upgrade::wait(&client, *id, global).await?;
+            if matches!(ended.state, api::UpgradeState::RolledBack | api::UpgradeState::Aborted) {
+                for later in planned.upgrades.iter().filter(|it| *it > id) {
+                    global.hint(&format!("upgrade {later} of this plan is cancelled"));
+                }
+            }
             upgrade::check_outcome(&ended)?;
             global.hint(&format!("upgrade {id} is completed"));
         }

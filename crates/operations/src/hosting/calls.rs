@@ -1,6 +1,6 @@
 //! Calls to the agents of the nodes. They need no quorum. Messages are JSON, and new fields must be optional.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::{SCHEMA, ServiceInstance, ServiceLogLine, ServiceLogQuery, ServiceLogs};
@@ -50,6 +50,12 @@ pub(super) struct HostReport {
     pub(super) enabled: bool,
     /// By service name.
     pub(super) instances: BTreeMap<String, ServiceInstance>,
+    /// Services whose process has connected a worker.
+    #[serde(default)]
+    pub(super) connected: BTreeSet<String>,
+    /// Services whose process has not, but is within its start timeout.
+    #[serde(default)]
+    pub(super) connecting: BTreeSet<String>,
     /// New versions that are starting beside those instances.
     #[serde(default)]
     pub(super) successors: BTreeMap<String, ServiceInstance>,
@@ -97,8 +103,11 @@ pub(super) async fn serve(agent: &Agent) {
     let handle = |call: Call| async move {
         let reply = match call {
             Call::Work(query) => serde_json::to_value(agent.work(query).await),
-            Call::Report => serde_json::to_value(agent.report()),
-            Call::Restart { service, mode } => serde_json::to_value(agent.restart(&service, mode)),
+            Call::Report => serde_json::to_value(agent.report_with_workers().await),
+            Call::Restart { service, mode } => {
+                agent.expect_worker(&service).await;
+                serde_json::to_value(agent.restart(&service, mode))
+            }
             Call::Logs { service, after, tail } => {
                 serde_json::to_value(agent.output(&service, after, tail.into()))
             }

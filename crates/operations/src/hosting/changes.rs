@@ -54,7 +54,15 @@ pub async fn scale(
     let mut command = ChangeService::of(&service, ServiceAction::Update);
     command.instances = scale.instances.unwrap_or(command.instances);
     command.labels = scale.labels.unwrap_or(command.labels);
+    let would_strand =
+        command.labels != service.labels && command.instances != 0 && !service.assignments.is_empty();
     check(&[service], &command)?;
+    if would_strand && matches_no_node(node, &command) {
+        return Err(error::conflict(
+            name,
+            "would stop, because no active node has these labels; see `outlast node list -o wide`",
+        ));
+    }
     propose(node, command, by).await
 }
 
@@ -140,11 +148,15 @@ fn difference(
     Ok((command.action() != ServiceAction::Update || command != unchanged).then_some(command))
 }
 
-fn danger(node: &Node, command: &ChangeService) -> Option<&'static str> {
+fn matches_no_node(node: &Node, command: &ChangeService) -> bool {
     let placed = Service { labels: command.labels.clone(), ..Service::default() };
+    node.service_hosts().iter().all(|it| exclusion(&placed, it).is_some())
+}
+
+fn danger(node: &Node, command: &ChangeService) -> Option<&'static str> {
     if command.action() == ServiceAction::Delete || command.instances == 0 {
         Some("all instances stop")
-    } else if node.service_hosts().iter().all(|it| exclusion(&placed, it).is_some()) {
+    } else if matches_no_node(node, command) {
         Some("no active node has these labels, so no instance will run")
     } else {
         (command.instances == 1).then_some("one instance: the service is unavailable while it restarts")

@@ -14,7 +14,7 @@ use runtime::observe::codes;
 
 use super::calls::{SurveyedHost, survey};
 
-/// The nodes whose instance is ready on its assigned version.
+/// The nodes whose instance is ready on its assigned version. Beside one with a worker, the others need theirs.
 fn ready_nodes(service: &Service, hosts: &[SurveyedHost]) -> BTreeSet<NodeId> {
     let is_ready = |host: &&SurveyedHost| {
         let instance = host.report.as_ref().and_then(|it| it.instances.get(&service.name));
@@ -23,7 +23,15 @@ fn ready_nodes(service: &Service, hosts: &[SurveyedHost]) -> BTreeSet<NodeId> {
             it.state == ServiceInstanceState::Ready && it.version == assigned.number
         })
     };
-    hosts.iter().filter(is_ready).map(|it| it.view.id).collect()
+    let mut ready: Vec<&SurveyedHost> = hosts.iter().filter(is_ready).collect();
+    if ready.iter().filter_map(|it| it.report.as_ref()).any(|it| it.connected.contains(&service.name)) {
+        ready.retain(|host| !is_connecting(host, &service.name));
+    }
+    ready.iter().map(|it| it.view.id).collect()
+}
+
+fn is_connecting(host: &SurveyedHost, service: &str) -> bool {
+    host.report.as_ref().is_some_and(|it| it.connecting.contains(service))
 }
 
 /// Like [`ready_nodes`], but an instance that has just failed counts only if there is no other.
@@ -55,6 +63,10 @@ impl Hosts {
 
     pub(crate) fn responds(&self, node: u64) -> bool {
         self.0.iter().any(|it| it.view.id.0 == node && it.report.is_some())
+    }
+
+    pub(crate) fn is_connecting(&self, service: &str, node: u64) -> bool {
+        self.0.iter().any(|it| it.view.id.0 == node && is_connecting(it, service))
     }
 
     /// The latest process of a service on a node, which may still be starting beside its predecessor.

@@ -23,7 +23,13 @@ pub(super) async fn gather(
         services.extend(fixed);
     }
     let volatile = volatile_hubs(layout, node.gateway().me());
-    Ok(Availability { voters: Box::pin(node.voter_sets(layout)).await, services, volatile })
+    let mut voters = Box::pin(node.voter_sets(layout)).await;
+    // To accept the loss of a hub is to accept its outage.
+    voters.retain(|set| {
+        set.is_redundant()
+            || !volatile.iter().any(|it| set.group.starts_with(&format!("partition {}/", it.name)))
+    });
+    Ok(Availability { voters, services, volatile })
 }
 
 /// The services that can stay available while nodes restart in turn, and those that cannot.

@@ -112,7 +112,11 @@ pub(super) async fn of_service(
                 service.name
             )
         });
-        let is_ready = instance.state == ServiceInstanceState::Ready;
+        // Going forward, the health policy waits for the worker.
+        let lacks_worker = upgrade.progress.phase() == Phase::RollingBack
+            && upgrade.baseline.workers.as_ref().is_some_and(|it| it.connected > 0)
+            && hosts.is_connecting(&service.name, assignment.node);
+        let is_ready = instance.state == ServiceInstanceState::Ready && !lacks_worker;
         seen.processes.insert(assignment.node, Process { version: version.to_string(), is_ready, failure });
     }
     seen

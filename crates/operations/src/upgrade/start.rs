@@ -216,10 +216,11 @@ pub(super) async fn prepare(
     upgrade.baseline.unready =
         seen.processes.iter().filter(|(_, it)| !it.is_ready).map(|(id, _)| *id).collect();
     // A plan may move the service to another hub, and so take the workers from this one.
-    upgrade.baseline.requires_workers &=
-        change.definition.as_ref().map(|it| &it.hub) == service.definition().map(|it| &it.hub);
+    let keeps_hub = change.definition.as_ref().map(|it| &it.hub) == service.definition().map(|it| &it.hub);
+    upgrade.baseline.requires_workers &= keeps_hub;
     if layout.cluster_settings.cluster_version() >= EVIDENCE_SINCE {
-        let workers = workers::baseline(node, &upgrade, service).await;
+        let mut workers = workers::baseline(node, &upgrade, service).await;
+        workers.hubs.retain(|_| keeps_hub);
         let foreign =
             Box::pin(workload::blocked_elsewhere(node, &Scope::of(service), &workers.names)).await?;
         upgrade.baseline.stuck = upgrade.baseline.stuck.saturating_sub(foreign);

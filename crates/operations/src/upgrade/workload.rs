@@ -96,8 +96,8 @@ async fn judge(
         let found = Box::pin(sample(node, layout, scope, since)).await?;
         return Ok(compare(upgrade, &found, node.now().since(since)));
     };
-    let instances = match workers::observe(node, upgrade, service).await {
-        Ok(instances) => instances,
+    let (instances, coverage) = match workers::observe(node, upgrade, service).await {
+        Ok(observed) => observed,
         Err(why) => return Ok(Verdict::Unknown(why)),
     };
     if before.connected == 0 && instances.iter().all(|it| !it.is_connected) {
@@ -122,7 +122,7 @@ async fn judge(
         };
         found.unserved.extend(is_own.then_some((text, work)));
     }
-    Ok(compare(upgrade, &found, Duration::ZERO).or_worse(own))
+    Ok(compare(upgrade, &found, Duration::ZERO).or_worse(own).or_worse(coverage))
 }
 
 /// Whether an orchestration has ever had a worker, unlike one with a mistyped name.

@@ -1,11 +1,13 @@
 //! Counts deliveries and results on the worker's connection.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 
 use node::worker_connections::{WorkEvent, WorkerConnection};
-use outlast_proto::durable_task::EntityBatchResult;
 use outlast_proto::durable_task::operation_result::ResultType;
+use outlast_proto::durable_task::{EntityBatchResult, WorkItem, work_item};
 use partition::dispatch::Kind;
+use prost::Message as _;
 use runtime::auth::Principal;
 
 use super::wire::{ActivityAnswer, TurnAnswer};
@@ -16,8 +18,18 @@ pub(super) fn connection(call: &Call) -> &Arc<WorkerConnection> {
     call.peer.worker.get_or_init(|| {
         let credential =
             matches!(call.principal, Principal::Known(_)).then(|| call.principal.name().to_owned());
-        call.shared.node.worker_connections.add(call.peer.address, credential, call.hub_name().to_owned())
+        call.shared.node.worker_connections.add(
+            call.peer.address,
+            credential,
+            call.hub_name().to_owned(),
+            call.shared.node.config().hosting.enabled,
+        )
     })
+}
+
+/// The same on every node of a release.
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 /// An encoded `WorkItem` starts with the key of its request.
@@ -28,6 +40,15 @@ pub(super) fn count_delivery(connection: &WorkerConnection, item: &[u8]) {
         _ => Kind::Batch,
     };
     connection.count(kind, WorkEvent::Delivered);
+    if kind == Kind::Activity
+        && let Some(mut activities) = connection.activities()
+        && let Ok(item) = WorkItem::decode(item)
+        && let Some(work_item::Request::ActivityRequest(request)) = &item.request
+    {
+        let instance = request.orchestration_instance.as_ref().map(|it| &it.instance_id);
+        let task = hash((instance, &request.name, &request.input));
+        activities.start(hash(&item.completion_token), task, request.name.clone());
+    }
 }
 
 pub(super) fn count_turn(connection: &WorkerConnection, answer: &TurnAnswer) {
@@ -46,6 +67,8 @@ pub(super) fn count_activity(connection: &WorkerConnection, answer: &ActivityAns
         Some(_) if unregistered::activity(answer).is_some() => WorkEvent::Declined,
         Some(_) => WorkEvent::Failed,
     };
+    let event =
+        connection.activities().map_or(event, |mut it| it.finish(hash(&answer.completion_token), event));
     connection.count(Kind::Activity, event);
 }
 

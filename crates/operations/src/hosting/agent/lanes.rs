@@ -1,7 +1,7 @@
 //! Decides which versions of a service run on this node. Each of two lanes runs one process at a time.
 //!
-//! A new version starts in the free lane if it can run beside the old one, which then serves until the new one is
-//! ready. Otherwise it follows the old one in the same lane.
+//! A new version is installed in the free lane while the old one serves. The old one stops once the new one is ready,
+//! or just before it starts if they cannot run together.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -16,6 +16,8 @@ use super::StopMode;
 pub(super) struct Desired {
     pub(super) version: Option<ServiceVersion>,
     pub(super) stop: StopMode,
+    /// It may run beside the process of the other lane.
+    overlaps: bool,
 }
 
 #[derive(Debug, Default)]
@@ -40,9 +42,17 @@ impl Lane {
             .is_some_and(|(it, desired)| it.state == State::Ready && it.version == desired.number)
     }
 
-    fn assign(&self, version: Option<&ServiceVersion>) {
+    fn stop(&self) {
+        self.assign(None, false);
+    }
+
+    fn assign(&self, version: Option<&ServiceVersion>, overlaps: bool) {
         if self.version().as_ref() != version {
-            self.desired.send_replace(Desired { version: version.cloned(), stop: StopMode::Graceful });
+            self.desired.send_replace(Desired {
+                version: version.cloned(),
+                stop: StopMode::Graceful,
+                overlaps,
+            });
         }
     }
 }
@@ -78,17 +88,29 @@ impl Lanes {
         }
         if version.is_some() && other.version().as_ref() == version {
             // A rollback finds the previous version still running.
-            newest.assign(None);
+            newest.stop();
             *index = 1 - *index;
-        } else if newest.is_ready() && fits_beside(newest) {
-            other.assign(version);
+        } else if version.is_none() {
+            self.both.iter().for_each(Lane::stop);
+        } else if newest.is_ready() {
+            other.assign(version, fits_beside(newest));
             *index = 1 - *index;
         } else {
-            newest.assign(version);
-            if !fits_beside(other) {
-                other.assign(None);
-            }
+            newest.assign(version, fits_beside(other));
         }
+    }
+
+    /// Returns once the lane may start its process.
+    pub(super) async fn make_way(&self, lane: usize) {
+        let (own, other) = self.pair(lane);
+        {
+            let index = self.newest();
+            if *index != lane || own.desired.borrow().overlaps {
+                return;
+            }
+            other.stop();
+        }
+        drop(other.status.subscribe().wait_for(Option::is_none).await);
     }
 
     /// Records a lane's state, and stops the previous version once its successor is ready.
@@ -97,7 +119,7 @@ impl Lanes {
         self.both[lane].status.send_replace(status);
         let (newest, other) = self.pair(*index);
         if newest.is_ready() {
-            other.assign(None);
+            other.stop();
         }
     }
 
@@ -117,6 +139,16 @@ impl Lanes {
 
     /// Also skips any backoff. False if the instance is not assigned.
     pub(super) fn restart(&self, stop: StopMode) -> bool {
+        let mut index = self.newest();
+        let (newest, other) = self.pair(*index);
+        let version = newest
+            .version()
+            .filter(|it| it.definition.memory_bytes == 0 && ports_differ(&it.definition, &it.definition));
+        if version.is_some() && stop == StopMode::Graceful && newest.is_ready() && other.status().is_none() {
+            other.assign(version.as_ref(), true);
+            *index = 1 - *index;
+            return true;
+        }
         let restart = |lane: &Lane| {
             lane.status.send_modify(|status| status.iter_mut().for_each(|it| it.state = State::Stopping));
             lane.desired.send_if_modified(|desired| {

@@ -2,6 +2,7 @@
 
 pub(super) mod artifact;
 mod cgroup;
+mod connecting;
 mod environment;
 mod failures;
 mod lanes;
@@ -17,7 +18,7 @@ mod tree;
 pub(super) mod workers;
 mod workspace;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -49,6 +50,7 @@ pub struct Agent {
     records: PathBuf,
     /// By service name. An entry outlives its assignment, so that its output stays readable.
     slots: Mutex<BTreeMap<String, Slot>>,
+    processes: connecting::Processes,
     work_window: Mutex<workers::Window>,
     is_shutting_down: AtomicBool,
 }
@@ -88,6 +90,7 @@ impl Agent {
             records,
             slots: Mutex::default(),
             work_window: Mutex::default(),
+            processes: connecting::Processes::default(),
             is_shutting_down,
         })
     }
@@ -145,6 +148,8 @@ impl Agent {
         HostReport {
             enabled: self.node.config().hosting.enabled,
             successors: successors.collect(),
+            connected: BTreeSet::new(),
+            connecting: BTreeSet::new(),
             instances: instances.collect(),
             failing: failing.collect(),
             memory_bytes: Some(self.memory_bytes),

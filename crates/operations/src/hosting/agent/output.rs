@@ -105,7 +105,9 @@ impl Output {
 
     /// The end of the output after an offset, as one short printable line.
     pub(super) fn excerpt(&self, after: u64) -> String {
-        let lines = self.read(Some(after), EXCERPT_LINES).lines;
+        let mut lines = self.read(Some(after), EXCERPT_LINES).lines;
+        // The node's own notes may be about another process.
+        lines.retain(|line| !line.starts_with("outlast:"));
         let clipped: Vec<_> = lines.iter().map(|line| format!("{:.200}", line.trim())).collect();
         clipped.join(" | ").replace(char::is_control, " ")
     }

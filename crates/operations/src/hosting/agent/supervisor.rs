@@ -163,6 +163,11 @@ impl Supervisor<'_> {
             prepared = Box::pin(environment::prepare(agent, &instance.service, version)) => prepared,
         };
         let prepared = prepared.inspect_err(|why| self.note(why))?;
+        tokio::select! {
+            biased;
+            _changed = desired.changed() => return Ok(()),
+            () = instance.lanes.make_way(self.lane) => {}
+        }
         self.note(&format!("starting version {}", version.number));
         let output_start = instance.output.read(None, 0).next;
         let started = Process::start(&prepared.launch, Some(Arc::clone(&instance.output))).await;

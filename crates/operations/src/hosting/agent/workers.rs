@@ -31,6 +31,15 @@ pub(crate) struct WorkReport {
     /// For each connected worker, [`WorkerConnection::names`].
     pub(crate) workers: Vec<BTreeSet<String>>,
     pub(crate) counts: WorkCounts,
+    /// The hubs of the connected workers.
+    pub(crate) hubs: BTreeSet<String>,
+    /// Activity names by task; see [`node::worker_connections::Activities`].
+    pub(crate) failed: Vec<(u64, String)>,
+    pub(crate) running: Vec<(u64, String)>,
+    pub(crate) succeeded: BTreeSet<String>,
+    pub(crate) is_incomplete: bool,
+    /// Tasks that had failed or were running before this attempt, or failed on this node's previous version.
+    pub(crate) inherited: BTreeSet<u64>,
 }
 
 /// The counting state for the upgrade in progress.
@@ -40,6 +49,7 @@ pub(super) struct Window {
     version: u32,
     /// Includes closed connections, whose work still counts.
     owned: Vec<Arc<WorkerConnection>>,
+    inherited: BTreeSet<u64>,
     /// Counts to subtract. The last entry of a connection applies.
     earlier: Vec<(Weak<WorkerConnection>, WorkCounts)>,
 }
@@ -48,8 +58,16 @@ impl Window {
     fn advance(&mut self, attempt: String, version: u32, all: &[Arc<WorkerConnection>]) {
         let mark = |it: &Arc<WorkerConnection>| (Arc::downgrade(it), it.counts());
         if self.attempt != attempt {
-            *self = Self { attempt, version, owned: Vec::new(), earlier: all.iter().map(mark).collect() };
+            *self = Self { attempt, version, earlier: all.iter().map(mark).collect(), ..Self::default() };
+            for activities in all.iter().filter(|it| it.has_stream()).filter_map(|it| it.activities()) {
+                self.inherited.extend(
+                    activities.failed.keys().copied().chain(activities.running.values().map(|it| it.0)),
+                );
+            }
         } else if self.version != version {
+            for activities in self.owned.iter().filter_map(|it| it.activities()) {
+                self.inherited.extend(activities.failed.keys().copied());
+            }
             self.earlier.extend(std::mem::take(&mut self.owned).iter().map(mark));
             self.version = version;
         }
@@ -58,8 +76,18 @@ impl Window {
     fn report(&mut self, mut found: Vec<Arc<WorkerConnection>>) -> WorkReport {
         found.retain(|new| !self.owned.iter().any(|it| Arc::ptr_eq(it, new)));
         self.owned.extend(found);
-        let mut report = WorkReport { version: self.version, ..WorkReport::default() };
+        let mut report =
+            WorkReport { version: self.version, inherited: self.inherited.clone(), ..WorkReport::default() };
         for connection in &self.owned {
+            report.hubs.extend(connection.has_stream().then(|| connection.hub.clone()));
+            if let Some(activities) = connection.activities() {
+                report.failed.extend(activities.failed.clone());
+                report.running.extend(
+                    activities.running.values().filter(|it| !activities.succeeded.contains(&it.1)).cloned(),
+                );
+                report.succeeded.extend(activities.succeeded.iter().cloned());
+                report.is_incomplete |= activities.is_incomplete;
+            }
             report.workers.extend(connection.has_stream().then(|| connection.names()));
             let earlier =
                 self.earlier.iter().rfind(|it| std::ptr::eq(it.0.as_ptr(), Arc::as_ptr(connection)));
@@ -91,7 +119,7 @@ impl Agent {
     }
 }
 
-fn owned_by(
+pub(super) fn owned_by(
     pid: u32,
     port: u16,
     query: &WorkQuery,

@@ -34,7 +34,7 @@ def charge(_: task.ActivityContext, __: object) -> None:
 
 def order(ctx: task.OrchestrationContext, _: object) -> Generator[task.Task[list[None]], object, None]:
     policy = task.RetryPolicy(first_retry_interval=timedelta(hours=1), max_number_of_attempts=2)
-    yield task.when_all([ctx.call_activity(charge, retry_policy=policy) for _ in range(3)])
+    yield task.when_all([ctx.call_activity(charge, input=n, retry_policy=policy) for n in range(3)])
 
 
 worker = TaskHubGrpcWorker(host_address=os.environ["OUTLAST_GRPC_ADDRESS"])
