@@ -75,7 +75,7 @@ fn head(status: &api::NodeStatus, style: &FormatOptions) -> String {
     let folded =
         if matches!(style.form, Form::Wide) { 0 } else { fold_quorum_loss(&mut warnings, &mut degraded) };
     for api::Warning { code, detail, next } in &warnings {
-        lines.push(format!("warning {code}: {detail} · next: {next}"));
+        lines.push(format!("{} {code}: {detail} · next: {next}", super::service::severity(code)));
     }
     for api::Degraded { because, stops, goes_on } in &degraded {
         lines.push(format!("degraded by {because} · unavailable: {stops} · still working: {goes_on}"));

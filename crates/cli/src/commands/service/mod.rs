@@ -8,6 +8,7 @@ mod wait;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
+use runtime::observe::codes;
 
 use self::definition::{DefinitionArgs, parse_pair};
 use crate::args::{Global, duration};
@@ -105,6 +106,11 @@ pub(crate) struct Scale {
     clear_labels: bool,
     #[command(flatten)]
     wait: wait::WaitArgs,
+}
+
+/// The label of an [`api::Warning`]. A service that runs nowhere makes health `error`.
+pub(super) fn severity(code: &str) -> &'static str {
+    if code == codes::SERVICE_DOWN.id { "error" } else { "warning" }
 }
 
 impl Service {

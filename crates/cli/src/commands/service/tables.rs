@@ -49,7 +49,7 @@ pub(super) fn show(service: &Document<Service>, global: &Global) -> Result<Exit,
         output::show_list(service, "instances", &service.instances, INSTANCES, global)?;
     }
     for api::Warning { code, detail, next } in &service.warnings {
-        global.hint(&format!("warning {code}: {}\n  {next}", cell::plain(detail)));
+        global.hint(&format!("{} {code}: {}\n  {next}", super::severity(code), cell::plain(detail)));
     }
     Ok(Exit::Done)
 }

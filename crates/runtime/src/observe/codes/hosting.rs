@@ -7,7 +7,7 @@ super::codes! { HOSTING_CODES
         "List services with `outlast service list`, and instances with `outlast service show NAME`."
     }
     Error SERVICE_CONFLICT "OL-8002" "the service's state does not allow this change" {
-        "The service already exists, is deleted or is being upgraded, or the cluster has 100 services."
+        "The service already exists, is deleted, is being upgraded or would have no node to run on, or the cluster has 100 services."
         "Nothing was changed."
         "Check it with `outlast service show NAME`."
     }
@@ -36,7 +36,7 @@ super::codes! { HOSTING_CODES
         "A service may be able to read the node's data and keys, and any local user to run programs as the node's user."
         "In production, set `hosting.user` and turn `security.trust_loopback` off instead."
     }
-    Warning SERVICE_DOWN "OL-8008" "a service runs nowhere" {
+    Error SERVICE_DOWN "OL-8008" "a service runs nowhere" {
         "No node is eligible, or all instances are failing or on unreachable nodes."
         "The service does no work, and the cluster's health is `error`."
         "`outlast service show NAME` gives the cause for each node. To stop a service on purpose, scale it to 0."

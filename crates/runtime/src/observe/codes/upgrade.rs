@@ -4,7 +4,7 @@ super::codes! { UPGRADE_CODES
     Error UPGRADE_IN_PROGRESS "OL-8030" "another upgrade is in progress" {
         "Only one rolling upgrade runs at a time, and an upgrade of Outlast must be finalized or rolled back before the next."
         "Nothing was changed."
-        "Run `outlast upgrade status`. Wait for that upgrade, or end it with `outlast upgrade rollback` or `outlast upgrade finalize`."
+        "Wait for that upgrade, or run `outlast upgrade status`, which shows how to continue or end it."
     }
     Error UPGRADE_UNSAFE "OL-8031" "upgrade cannot proceed safely" {
         "A node does not respond, the cluster is unhealthy, or a partition or service would be unavailable during a restart."
