@@ -11,7 +11,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::calls::survey;
-use super::{definition, error};
+use super::{Hosts, definition, error};
 use crate::admin::AdminError;
 
 /// Creates a service. A deleted one of the same name keeps its versions and gets a new one.
@@ -54,14 +54,16 @@ pub async fn scale(
     let mut command = ChangeService::of(&service, ServiceAction::Update);
     command.instances = scale.instances.unwrap_or(command.instances);
     command.labels = scale.labels.unwrap_or(command.labels);
-    let would_strand =
-        command.labels != service.labels && command.instances != 0 && !service.assignments.is_empty();
-    check(&[service], &command)?;
-    if would_strand && matches_no_node(node, &command) {
-        return Err(error::conflict(
-            name,
-            "would stop, because no active node has these labels; see `outlast node list -o wide`",
-        ));
+    check(std::slice::from_ref(&service), &command)?;
+    if command.labels != service.labels && command.instances != 0 && !service.assignments.is_empty() {
+        let (all, moved) =
+            (node.catalog().services().await?, Service { labels: command.labels.clone(), ..service });
+        if Hosts::all(node).await.eligible(&moved, &all).is_empty() {
+            return Err(error::conflict(
+                name,
+                "would stop, because no node with these labels can run it; correct them, or add `--instances 0`",
+            ));
+        }
     }
     propose(node, command, by).await
 }
