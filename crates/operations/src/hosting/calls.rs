@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::agent::output::Page;
 use super::agent::workers::{WorkQuery, WorkReport};
-use super::{Agent, find_host, resources};
+use super::{Agent, Hosts, find_host, resources};
 
 /// Each variant of [`Call`] has its own response type.
 const CALL: NodeCall<Call, serde_json::Value> = NodeCall::json(node_calls::Service::Hosting);
@@ -39,8 +39,17 @@ pub enum StopMode {
 #[derive(Serialize, Deserialize)]
 enum Call {
     Report,
-    Restart { service: String, mode: StopMode },
-    Logs { service: String, after: Option<u64>, tail: u16 },
+    Restart {
+        service: String,
+        mode: StopMode,
+        #[serde(default)]
+        needs_worker: bool,
+    },
+    Logs {
+        service: String,
+        after: Option<u64>,
+        tail: u16,
+    },
     Work(WorkQuery),
 }
 
@@ -50,7 +59,7 @@ pub(super) struct HostReport {
     pub(super) enabled: bool,
     /// By service name.
     pub(super) instances: BTreeMap<String, ServiceInstance>,
-    /// Services whose process has connected a worker.
+    /// Services whose process has a connected worker.
     #[serde(default)]
     pub(super) connected: BTreeSet<String>,
     /// Services whose process has not, but is within its start timeout.
@@ -103,10 +112,9 @@ pub(super) async fn serve(agent: &Agent) {
     let handle = |call: Call| async move {
         let reply = match call {
             Call::Work(query) => serde_json::to_value(agent.work(query).await),
-            Call::Report => serde_json::to_value(agent.report_with_workers().await),
-            Call::Restart { service, mode } => {
-                agent.expect_worker(&service).await;
-                serde_json::to_value(agent.restart(&service, mode))
+            Call::Report => serde_json::to_value(agent.report()),
+            Call::Restart { service, mode, needs_worker } => {
+                serde_json::to_value(agent.restart(&service, mode, needs_worker))
             }
             Call::Logs { service, after, tail } => {
                 serde_json::to_value(agent.output(&service, after, tail.into()))
@@ -137,7 +145,8 @@ pub(crate) async fn work(node: &Node, on: NodeId, query: WorkQuery) -> Option<Wo
 
 /// Restarts a node's instance, without waiting for it. False if the node has none or does not respond.
 pub async fn restart(node: &Node, service: &str, on: NodeId, mode: StopMode) -> bool {
-    call(node, on, Call::Restart { service: service.to_owned(), mode }).await.unwrap_or(false)
+    let needs_worker = mode == StopMode::Graceful && Hosts::all(node).await.are_all_workers(service);
+    call(node, on, Call::Restart { service: service.to_owned(), mode, needs_worker }).await.unwrap_or(false)
 }
 
 /// Collects a service's recent output, also from nodes that no longer run it.

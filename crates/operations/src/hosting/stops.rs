@@ -65,6 +65,20 @@ impl Hosts {
         self.0.iter().any(|it| it.view.id.0 == node && it.report.is_some())
     }
 
+    /// Whether a service has ready instances, and each has a worker. Otherwise some may be on standby.
+    pub(super) fn are_all_workers(&self, service: &str) -> bool {
+        let mut ready: Vec<_> = self.0.iter().filter_map(|it| it.report.as_ref()).collect();
+        ready.retain(|report| {
+            report.instances.get(service).is_some_and(|it| it.state == ServiceInstanceState::Ready)
+        });
+        !ready.is_empty() && ready.iter().all(|it| it.connected.contains(service))
+    }
+
+    pub(crate) fn is_connected(&self, service: &str, node: u64) -> bool {
+        let report = self.0.iter().find(|it| it.view.id.0 == node).and_then(|it| it.report.as_ref());
+        report.is_some_and(|it| it.connected.contains(service))
+    }
+
     pub(crate) fn is_connecting(&self, service: &str, node: u64) -> bool {
         self.0.iter().any(|it| it.view.id.0 == node && is_connecting(it, service))
     }

@@ -113,10 +113,22 @@ pub(super) async fn of_service(
             )
         });
         // Going forward, the health policy waits for the worker.
-        let lacks_worker = upgrade.progress.phase() == Phase::RollingBack
-            && upgrade.baseline.workers.as_ref().is_some_and(|it| it.connected > 0)
-            && hosts.is_connecting(&service.name, assignment.node);
-        let is_ready = instance.state == ServiceInstanceState::Ready && !lacks_worker;
+        let before = upgrade
+            .baseline
+            .workers
+            .as_ref()
+            .filter(|it| it.connected > 0 && upgrade.progress.phase() == Phase::RollingBack);
+        let is_running = instance.state == ServiceInstanceState::Ready;
+        let lacks_worker = is_running
+            && match before.map(|it| it.unconnected) {
+                None => false,
+                Some(0) => !hosts.is_connected(&service.name, assignment.node),
+                // It may be on standby.
+                Some(_) => hosts.is_connecting(&service.name, assignment.node),
+            };
+        let failure =
+            failure.or_else(|| lacks_worker.then(|| format!("version {version} has no connected worker")));
+        let is_ready = is_running && !lacks_worker;
         seen.processes.insert(assignment.node, Process { version: version.to_string(), is_ready, failure });
     }
     seen

@@ -121,6 +121,7 @@ async fn poll(
         );
         progress.extend(watched.iter().filter_map(|it| crash_loop(before, it)).map(|why| format!("; {why}")));
         if started.elapsed() >= timeout {
+            progress.extend(replaced.map(|it| format!("; the new process on {} is not ready", it.node)));
             let failed =
                 Failed::new(Exit::Failure, &codes::SERVICE_SHORT, format!("after {timeout:?}, {progress}"));
             return Err(failed.next(format!("check `outlast service show {}`", service.name)));

@@ -70,7 +70,7 @@ pub(super) async fn prepare(
     if let Some(user) = user {
         workspace.check_protected_from(user)?;
     }
-    check_fits(agent, service, definition).await?;
+    check_fits(agent, service)?;
     let home = workspace.directory(version);
     if !home.is_dir() {
         let download = match &definition.artifact {
@@ -124,16 +124,17 @@ pub(super) async fn prepare(
     Ok(Prepared { launch, port, address: format!("{host}:{port}"), _credential: credential })
 }
 
-async fn check_fits(agent: &Agent, service: &str, definition: &Definition) -> Result<(), String> {
+fn check_fits(agent: &Agent, service: &str) -> Result<(), String> {
     let shortage = {
         let (all, me) = (agent.node.known_services.borrow(), agent.node.gateway().me());
         let own = all.iter().find(|it| it.name == service);
         own.and_then(|it| resources::shortage(it, &all, me, Some(agent.memory_bytes)))
     };
-    if let Some(shortage) = shortage {
-        return Err(format!("the node {shortage}"));
-    }
-    // The probe would take another program's answer for the service's.
+    shortage.map_or(Ok(()), |it| Err(format!("the node {it}")))
+}
+
+/// The probe would take another program's answer for the service's.
+pub(super) async fn check_port(definition: &Definition) -> Result<(), String> {
     if let (Ok(port @ 1..), Some(Probe::Tcp(()) | Probe::Http(_))) =
         (u16::try_from(definition.port), &definition.probe)
         && tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_ok()

@@ -1,8 +1,9 @@
 //! Decides which versions of a service run on this node. Each of two lanes runs one process at a time.
 //!
-//! A new version is installed in the free lane while the old one serves. The old one stops once the new one is ready,
+//! A new process is prepared in the free lane while the old one serves. The old one stops once the new one is ready,
 //! or just before it starts if they cannot run together.
 
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use api::{ServiceInstance, ServiceInstanceState as State};
@@ -10,6 +11,7 @@ use engine::catalog::services::{Definition, Probe, ServiceVersion};
 use tokio::sync::watch;
 
 use super::StopMode;
+use super::connecting::Worker;
 
 /// What should run. Every notification stops the lane's process.
 #[derive(Debug, Default)]
@@ -25,6 +27,10 @@ pub(super) struct Lane {
     pub(super) desired: watch::Sender<Desired>,
     /// `None` while nothing is assigned or running.
     status: watch::Sender<Option<ServiceInstance>>,
+    /// Of the latest process.
+    pub(super) worker: watch::Sender<Worker>,
+    /// A worker was restarted, and no successor has connected yet.
+    pub(super) needs_worker: AtomicBool,
 }
 
 impl Lane {
@@ -36,10 +42,26 @@ impl Lane {
         self.status.borrow().clone()
     }
 
-    fn is_ready(&self) -> bool {
+    pub(super) fn is_ready(&self) -> bool {
         self.status()
             .zip(self.version())
             .is_some_and(|(it, desired)| it.state == State::Ready && it.version == desired.number)
+    }
+
+    pub(super) fn has_worker(&self) -> bool {
+        self.is_ready() && *self.worker.borrow() == Worker::Connected
+    }
+
+    fn mark_stopping(&self) {
+        self.status.send_modify(|status| status.iter_mut().for_each(|it| it.state = State::Stopping));
+    }
+
+    fn restart(&self, stop: StopMode) -> bool {
+        self.mark_stopping();
+        self.desired.send_if_modified(|desired| {
+            desired.stop = stop;
+            desired.version.is_some()
+        })
     }
 
     fn stop(&self) {
@@ -48,6 +70,8 @@ impl Lane {
 
     fn assign(&self, version: Option<&ServiceVersion>, overlaps: bool) {
         if self.version().as_ref() != version {
+            self.mark_stopping();
+            self.needs_worker.store(false, Ordering::SeqCst);
             self.desired.send_replace(Desired {
                 version: version.cloned(),
                 stop: StopMode::Graceful,
@@ -62,6 +86,8 @@ pub(super) struct Lanes {
     both: [Lane; 2],
     /// The lane of the assigned version.
     newest: Mutex<usize>,
+    /// What no assigned version has reserved.
+    spare_memory: AtomicU64,
 }
 
 impl Lanes {
@@ -74,15 +100,17 @@ impl Lanes {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// `spare_memory` is what no assigned version has reserved.
+    fn fits_beside(&self, lane: &Lane, version: Option<&ServiceVersion>) -> bool {
+        lane.version().zip(version).is_some_and(|(old, new)| {
+            ports_differ(&old.definition, &new.definition)
+                && old.definition.memory_bytes <= self.spare_memory.load(Ordering::SeqCst)
+        })
+    }
+
     pub(super) fn assign(&self, version: Option<&ServiceVersion>, spare_memory: u64) {
         let mut index = self.newest();
         let (newest, other) = self.pair(*index);
-        let fits_beside = |lane: &Lane| {
-            lane.version().zip(version).is_some_and(|(old, new)| {
-                ports_differ(&old.definition, &new.definition) && old.definition.memory_bytes <= spare_memory
-            })
-        };
+        self.spare_memory.store(spare_memory, Ordering::SeqCst);
         if newest.version().as_ref() == version {
             return;
         }
@@ -93,10 +121,10 @@ impl Lanes {
         } else if version.is_none() {
             self.both.iter().for_each(Lane::stop);
         } else if newest.is_ready() {
-            other.assign(version, fits_beside(newest));
+            other.assign(version, self.fits_beside(newest, version));
             *index = 1 - *index;
         } else {
-            newest.assign(version, fits_beside(other));
+            newest.assign(version, self.fits_beside(other, version));
         }
     }
 
@@ -123,11 +151,25 @@ impl Lanes {
         }
     }
 
-    /// The process that callers should use.
+    /// The process that callers should use, with the failures of a successor that cannot replace it.
     pub(super) fn status(&self) -> Option<ServiceInstance> {
         let index = self.newest();
         let (newest, other) = self.pair(*index);
-        newest.status().filter(|_| other.version().is_none()).or_else(|| other.status())
+        match (newest.status(), other.status()) {
+            (Some(new), _) if other.version().is_none() => Some(new),
+            (Some(ServiceInstance { failing: true, restarts, last_failure, .. }), Some(old)) => {
+                Some(ServiceInstance { failing: true, restarts, last_failure, ..old })
+            }
+            (_, old) => old,
+        }
+    }
+
+    /// The worker of that process.
+    pub(super) fn worker(&self) -> Worker {
+        let index = self.newest();
+        let (newest, other) = self.pair(*index);
+        let serving = if other.version().is_some() { other } else { newest };
+        *serving.worker.borrow()
     }
 
     /// The process that is to replace it.
@@ -138,25 +180,21 @@ impl Lanes {
     }
 
     /// Also skips any backoff. False if the instance is not assigned.
-    pub(super) fn restart(&self, stop: StopMode) -> bool {
+    pub(super) fn restart(&self, stop: StopMode, needs_worker: bool) -> bool {
         let mut index = self.newest();
         let (newest, other) = self.pair(*index);
-        let version = newest
-            .version()
-            .filter(|it| it.definition.memory_bytes == 0 && ports_differ(&it.definition, &it.definition));
-        if version.is_some() && stop == StopMode::Graceful && newest.is_ready() && other.status().is_none() {
-            other.assign(version.as_ref(), true);
+        if stop == StopMode::Graceful && newest.is_ready() {
+            let version = newest.version();
+            other.assign(version.as_ref(), self.fits_beside(newest, version.as_ref()));
+            other.needs_worker.store(needs_worker, Ordering::SeqCst);
             *index = 1 - *index;
             return true;
         }
-        let restart = |lane: &Lane| {
-            lane.status.send_modify(|status| status.iter_mut().for_each(|it| it.state = State::Stopping));
-            lane.desired.send_if_modified(|desired| {
-                desired.stop = stop;
-                desired.version.is_some()
-            })
-        };
-        self.both.each_ref().map(restart).contains(&true)
+        if stop == StopMode::Kill {
+            other.restart(stop);
+        }
+        newest.needs_worker.store(needs_worker, Ordering::SeqCst);
+        newest.restart(stop)
     }
 
     pub(super) async fn until_stopped(&self) {

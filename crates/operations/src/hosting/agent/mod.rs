@@ -18,7 +18,7 @@ mod tree;
 pub(super) mod workers;
 mod workspace;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,6 +28,7 @@ use node::Node;
 use node::catalog::credentials::Access;
 use runtime::tasks::DropGuard;
 
+use self::connecting::Worker;
 pub use self::environment::{Endpoint, Endpoints};
 use self::log_file::LogFile;
 use self::output::Page;
@@ -50,7 +51,6 @@ pub struct Agent {
     records: PathBuf,
     /// By service name. An entry outlives its assignment, so that its output stays readable.
     slots: Mutex<BTreeMap<String, Slot>>,
-    processes: connecting::Processes,
     work_window: Mutex<workers::Window>,
     is_shutting_down: AtomicBool,
 }
@@ -90,7 +90,6 @@ impl Agent {
             records,
             slots: Mutex::default(),
             work_window: Mutex::default(),
-            processes: connecting::Processes::default(),
             is_shutting_down,
         })
     }
@@ -145,19 +144,25 @@ impl Agent {
         let failing = slots
             .iter()
             .filter_map(|(name, slot)| Some((name.clone(), slot.instance.failures().verdict(now)?)));
+        let with = |worker: Worker| {
+            slots
+                .iter()
+                .filter(move |(_, slot)| slot.instance.lanes.worker() == worker)
+                .map(|(name, _)| name.clone())
+        };
         HostReport {
             enabled: self.node.config().hosting.enabled,
             successors: successors.collect(),
-            connected: BTreeSet::new(),
-            connecting: BTreeSet::new(),
             instances: instances.collect(),
+            connecting: with(Worker::Awaited).collect(),
+            connected: with(Worker::Connected).collect(),
             failing: failing.collect(),
             memory_bytes: Some(self.memory_bytes),
         }
     }
 
-    pub(super) fn restart(&self, service: &str, mode: StopMode) -> bool {
-        self.slots().get(service).is_some_and(|slot| slot.instance.lanes.restart(mode))
+    pub(super) fn restart(&self, service: &str, mode: StopMode, needs_worker: bool) -> bool {
+        self.slots().get(service).is_some_and(|slot| slot.instance.lanes.restart(mode, needs_worker))
     }
 
     pub(super) fn output(&self, service: &str, after: Option<u64>, tail: usize) -> Page {

@@ -135,6 +135,14 @@ mod tests {
     }
 
     #[test]
+    fn an_excerpt_omits_the_notes_of_the_node() {
+        let output = output(1);
+        output.append(b"boom");
+        output.note("stopped on request");
+        assert_eq!(output.excerpt(0), "boom");
+    }
+
+    #[test]
     fn an_endless_line_is_bounded_and_reported() {
         let output = output(1);
         output.append(&vec![b'x'; BYTES_KEPT + 7]);

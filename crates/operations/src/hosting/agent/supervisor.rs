@@ -7,6 +7,7 @@
 //! ```
 
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use runtime::retry::RetryPolicy;
 use rustix::process::Pid;
 use tokio::sync::watch;
 
+use super::connecting::{Worker, WorkerWatch};
 use super::environment::{self, Prepared};
 use super::failures::Failures;
 use super::lanes::{Desired, Lanes};
@@ -68,6 +70,10 @@ impl Instance {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn note(&self, node: &Node, text: &str) {
+        self.output.note(&format!("{} {text}", rfc3339::since_1970(node.clock().wall())));
+    }
+
     fn publish(&self, node: &Node, lane: usize, status: Option<ServiceInstance>) {
         self.lanes.publish(lane, status);
         match self.lanes.status() {
@@ -89,7 +95,7 @@ async fn run_lane(agent: &Agent, instance: &Instance, lane: usize) {
         let version = desired.borrow_and_update().version.clone();
         let beside = other.version();
         let is_other_stopping = beside.is_none() && other.status().is_some();
-        if previous.is_some() && !agent.is_shutting_down() && !is_other_stopping {
+        if previous.is_some() && previous != beside && !agent.is_shutting_down() && !is_other_stopping {
             let mut kept: Vec<&ServiceVersion> = version.iter().chain(&beside).collect();
             if !kept.is_empty() {
                 // The previous version stays installed, so that a rollback needs no download.
@@ -98,7 +104,15 @@ async fn run_lane(agent: &Agent, instance: &Instance, lane: usize) {
             workspace.prune(&kept).await;
         }
         if let Some(version) = &version {
-            let status = ServiceInstance { version: version.number, ..ServiceInstance::default() };
+            // A restart keeps the version's record of failures.
+            let ServiceInstance { restarts, last_failure, .. } =
+                other.status().filter(|_| beside.as_ref() == Some(version)).unwrap_or_default();
+            let status = ServiceInstance {
+                version: version.number,
+                restarts,
+                last_failure,
+                ..ServiceInstance::default()
+            };
             let mut supervisor = Supervisor { agent, instance, lane, status, failures: 0 };
             Box::pin(supervisor.keep_running(version, &mut desired)).await;
         } else {
@@ -141,7 +155,10 @@ impl Supervisor<'_> {
             let backoff = RESTART.delay(self.failures, None);
             let cause = without_output(&why);
             let now = self.agent.node.platform().clock.monotonic();
-            self.instance.failures().record(version, cause, self.failures, now);
+            // An instance whose old process still serves need not move.
+            if !self.instance.lanes.pair(self.lane).1.is_ready() {
+                self.instance.failures().record(version, cause, self.failures, now);
+            }
             tracing::warn!(code = codes::SERVICE_FAILING.id, service, why = ?cause, ?backoff, "a service instance failed");
             self.agent.node.metrics().hosting.count_failure(service);
             self.status.restarts = self.status.restarts.saturating_add(1);
@@ -160,29 +177,32 @@ impl Supervisor<'_> {
         let prepared = tokio::select! {
             biased;
             _changed = desired.changed() => return Ok(()),
-            prepared = Box::pin(environment::prepare(agent, &instance.service, version)) => prepared,
+            prepared = Box::pin(self.prepare(version)) => prepared,
         };
         let prepared = prepared.inspect_err(|why| self.note(why))?;
-        tokio::select! {
-            biased;
-            _changed = desired.changed() => return Ok(()),
-            () = instance.lanes.make_way(self.lane) => {}
-        }
+        let (worker, workers) = (&instance.lanes.pair(self.lane).0.worker, WorkerWatch::new(agent));
+        worker.send_replace(Worker::Awaited);
         self.note(&format!("starting version {}", version.number));
         let output_start = instance.output.read(None, 0).next;
         let started = Process::start(&prepared.launch, Some(Arc::clone(&instance.output))).await;
         let mut process = started.inspect_err(|why| self.note(why))?;
         self.status.pid = Some(process.pid());
         self.status.address = Some(prepared.address.clone());
-        self.status.started_at = Some(self.timestamp());
+        self.status.started_at = Some(rfc3339::since_1970(agent.node.clock().wall()));
         self.publish(State::Starting);
         let sampling = sample_memory(&agent.node, &instance.service, process.shim());
+        let connecting = workers.run(&instance.service, &version.definition, process.pid(), |state| {
+            if worker.send_replace(state) != state && state == Worker::Connected {
+                instance.note(&agent.node, &format!("version {} connected a worker", version.number));
+            }
+        });
         let failure = tokio::select! {
             biased;
             _changed = desired.changed() => None,
             exit = process.wait() => Some(exit.to_string()),
             why = self.watch_health(&version.definition, &prepared) => Some(why),
             never = sampling => match never {},
+            never = connecting => match never {},
         };
         let was_ready = self.status.state == State::Ready;
         self.publish(State::Stopping);
@@ -204,24 +224,59 @@ impl Supervisor<'_> {
         Err(if excerpt.is_empty() { why } else { format!("{why}{LAST_OUTPUT}{excerpt}") })
     }
 
+    /// Does all that can fail before it stops a predecessor.
+    async fn prepare(&self, version: &ServiceVersion) -> Result<Prepared, String> {
+        let (lanes, definition) = (&self.instance.lanes, &version.definition);
+        let prepared = Box::pin(environment::prepare(self.agent, &self.instance.service, version)).await?;
+        // Without a fixed port, the predecessor may listen on any.
+        if lanes
+            .pair(self.lane)
+            .1
+            .version()
+            .is_some_and(|old| old.definition.port != definition.port && old.definition.port != 0)
+        {
+            environment::check_port(definition).await?;
+        }
+        lanes.make_way(self.lane).await;
+        environment::check_port(definition).await?;
+        Ok(prepared)
+    }
+
+    /// The successor of a worker waits for its own. False if it needs one and has none after the start timeout.
+    async fn await_worker(&self) -> bool {
+        let (own, other) = self.instance.lanes.pair(self.lane);
+        if own.needs_worker.load(Ordering::SeqCst) || other.has_worker() {
+            let mut worker = own.worker.subscribe();
+            if worker.wait_for(|it| *it != Worker::Awaited).await.is_ok_and(|it| *it == Worker::Connected) {
+                own.needs_worker.store(false, Ordering::SeqCst);
+            }
+        }
+        !own.needs_worker.load(Ordering::SeqCst)
+    }
+
     /// Publishes readiness. Returns only when the process must be restarted, with the reason.
     async fn watch_health(&mut self, definition: &Definition, prepared: &Prepared) -> String {
-        let Some(check) = &definition.probe else {
+        let clock = Arc::clone(&self.agent.node.platform().clock);
+        let (started, timeout) = (clock.monotonic(), Duration::from_millis(definition.start_timeout_ms));
+        if let Some(check) = &definition.probe {
+            while let Err(why) = probe::run(check, prepared).await {
+                if clock.monotonic() >= started + timeout {
+                    return format!("not ready within {timeout:?}: {why}");
+                }
+                tokio::time::sleep(STARTUP_PROBE_INTERVAL).await;
+            }
+        } else {
             tokio::time::sleep(READY_AFTER).await;
-            self.publish_ready(Duration::ZERO);
+        }
+        if !self.await_worker().await {
+            return format!("connected no worker within {timeout:?} (--start-timeout)");
+        }
+        self.publish_ready(Duration::ZERO);
+        let Some(check) = &definition.probe else {
             tokio::time::sleep(STABLE_AFTER).await;
             self.publish_ready(STABLE_AFTER);
             return std::future::pending().await;
         };
-        let clock = Arc::clone(&self.agent.node.platform().clock);
-        let (started, timeout) = (clock.monotonic(), Duration::from_millis(definition.start_timeout_ms));
-        while let Err(why) = probe::run(check, prepared).await {
-            if clock.monotonic() >= started + timeout {
-                return format!("not ready within {timeout:?}: {why}");
-            }
-            tokio::time::sleep(STARTUP_PROBE_INTERVAL).await;
-        }
-        self.publish_ready(Duration::ZERO);
         let (mut ready_since, mut failures) = (clock.monotonic(), 0);
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;
@@ -256,11 +311,7 @@ impl Supervisor<'_> {
         self.instance.publish(&self.agent.node, self.lane, Some(self.status.clone()));
     }
 
-    fn timestamp(&self) -> String {
-        rfc3339::since_1970(self.agent.node.clock().wall())
-    }
-
     fn note(&self, text: &str) {
-        self.instance.output.note(&format!("{} {text}", self.timestamp()));
+        self.instance.note(&self.agent.node, text);
     }
 }

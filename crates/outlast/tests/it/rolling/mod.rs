@@ -3,6 +3,7 @@
 mod binaries;
 mod plans;
 mod services;
+mod stops;
 
 use serde_json::Value;
 
