@@ -202,6 +202,8 @@ pub(super) struct Lanes {
     exhausted: BTreeSet<String>,
     /// By kind and a checksum of the name, how often a lane with several classes was created.
     creations: PerKind<BTreeMap<u8, usize>>,
+    /// Activity lanes created so far.
+    activity_lanes: u32,
 }
 
 /// The next element of `set` after `turn`, wrapping around. Stores it in `turn`.
@@ -281,12 +283,28 @@ impl Lanes {
             classes.rotate_left(*creations % count);
             *creations = creations.wrapping_add(1);
         }
+        if key.kind == Kind::Activity {
+            self.vary_turns(&classes);
+        }
         let (waiting, short) = (FairQueue::default(), BTreeSet::new());
         let is_blocked = key.is_blocked_by(&self.exhausted);
         let lane = Lane { key: key.clone(), waiting, is_blocked, members: 1, classes, short, full: 0 };
         let id = self.lanes.insert(lane);
         self.lane_ids.insert(key, id);
         id
+    }
+
+    /// Skips a worker at irregular intervals. In strict rotation, two workers would each get one step of every
+    /// two-step orchestration, and an upgrade would never see the new version run the other.
+    fn vary_turns(&mut self, classes: &[ClassId]) {
+        const GOLDEN_RATIO: u32 = 0x9e37_79b9;
+        self.activity_lanes = self.activity_lanes.wrapping_add(1);
+        if self.activity_lanes.wrapping_mul(GOLDEN_RATIO) < u32::MAX / 5 {
+            for id in classes {
+                let Some(class) = self.classes.get_mut(id) else { continue };
+                next_around(&class.free.activities, &mut class.stream_turn.activities, None);
+            }
+        }
     }
 
     /// Accounts for an item of this lane leaving the matcher.
