@@ -6,8 +6,10 @@ use api::{ClusterUpgradeRequest, RollingUpgrade, ServiceUpgradeRequest, UpgradeP
 use control::Layout;
 use control::stop_check::VoterSet;
 use control::upgrade::update_members;
-use engine::catalog::services::{ChangeService, Service, ServiceAction};
-use engine::catalog::upgrade::{BeginUpgrade, EVIDENCE_SINCE, Policy, UPGRADES_SINCE, Upgrade};
+use engine::catalog::services::{ChangeService, Definition, Service, ServiceAction};
+use engine::catalog::upgrade::{
+    BeginUpgrade, EVIDENCE_SINCE, Phase, Policy, Progress, UPGRADES_SINCE, Upgrade,
+};
 use engine::catalog::{AdminOp, Command, Refusal};
 use futures_util::future::join_all;
 use node::catalog::access::audited;
@@ -173,7 +175,6 @@ pub async fn upgrade_service(
     let service = service.ok_or_else(|| {
         Coded(&codes::SERVICE_NOT_FOUND, format!("service {name:?} does not exist or is deleted"))
     })?;
-    let upgrade = draft(node, name, &request.policy, by).await?;
     let current = service.definition().cloned().unwrap_or_default();
     let definition = hosting::definition::merge(&current, &request.run)?;
     if definition.hub != current.hub {
@@ -184,6 +185,13 @@ pub async fn upgrade_service(
         return Err(Coded(&codes::UPGRADE_UNSAFE, detail));
     }
     check_lock(node, AdminOp::UpgradeService, name, (!request.dry_run).then_some(by)).await?;
+    let upgrades = node.catalog().upgrades().await?;
+    let is_stuck =
+        |it: &&Upgrade| it.service == name && it.progress.paused && it.progress.phase() == Phase::RollingBack;
+    if let Some(stuck) = upgrades.iter().find(is_stuck).filter(|_| !request.dry_run) {
+        return Box::pin(roll_forward(node, stuck, &service, &definition, by)).await;
+    }
+    let upgrade = draft(node, name, &request.policy, by).await?;
     let change = ChangeService {
         definition: Some(Box::new(definition)),
         ..ChangeService::of(&service, ServiceAction::Update)
@@ -198,6 +206,27 @@ pub async fn upgrade_service(
             )
         });
     begin(node, command, Vec::from_iter(risk), request.dry_run).await
+}
+
+/// Turns a paused rollback around, for when the previous version no longer starts.
+async fn roll_forward(
+    node: &Node,
+    stuck: &Upgrade,
+    service: &Service,
+    wanted: &Definition,
+    by: &str,
+) -> Result<RollingUpgrade, OperationError> {
+    if !service.versions.iter().any(|it| it.number.to_string() == stuck.target && it.definition == *wanted) {
+        let detail = format!(
+            "{}; to go forward to version {} again, repeat the command that released it",
+            view::summary(stuck),
+            stuck.target
+        );
+        return Err(Coded(&codes::UPGRADE_IN_PROGRESS, detail));
+    }
+    let (members, now) = (stuck.progress.members.clone(), node.now());
+    let progress = Progress { members, since: now.into(), attempt: now.into(), ..Progress::default() };
+    Ok(view::describe(&super::driver::store(node, stuck, progress, by).await?))
 }
 
 /// Completes the draft of a service's upgrade with its members and baseline.
