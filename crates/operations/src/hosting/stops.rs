@@ -89,6 +89,15 @@ impl Hosts {
         Some(report.successors.get(service).or(report.instances.get(service)).cloned().unwrap_or_default())
     }
 
+    /// Whether an earlier process may still run on the node.
+    pub(crate) fn is_replacing(&self, service: &str, node: u64) -> bool {
+        let report = self.0.iter().find(|it| it.view.id.0 == node).and_then(|it| it.report.as_ref());
+        report.is_some_and(|report| {
+            report.successors.contains_key(service)
+                || report.instances.get(service).is_some_and(|it| it.state == ServiceInstanceState::Pending)
+        })
+    }
+
     pub(crate) fn instance_set(&self, service: &Service) -> InstanceSet {
         let size = usize::try_from(service.instances).unwrap_or(usize::MAX).min(service.assignments.len());
         InstanceSet { service: service.name.clone(), size, ready: ready_nodes(service, &self.0) }

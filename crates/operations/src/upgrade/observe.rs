@@ -129,6 +129,10 @@ pub(super) async fn of_service(
         let failure =
             failure.or_else(|| lacks_worker.then(|| format!("version {version} has no connected worker")));
         let is_ready = is_running && !lacks_worker;
+        // A rollback does not wait for this one to be ready, but the new version must be gone.
+        let is_excused = !upgraded && !is_ready && upgrade.baseline.unready.contains(&assignment.node);
+        let version =
+            if is_excused && hosts.is_replacing(&service.name, assignment.node) { 0 } else { version };
         seen.processes.insert(assignment.node, Process { version: version.to_string(), is_ready, failure });
     }
     seen
