@@ -157,7 +157,7 @@ pub struct FanOut {
     pub retried: usize,
     /// The first five failed steps.
     pub failures: Vec<Step>,
-    /// The three longest of the steps that have ended.
+    /// The three longest of the steps that have completed.
     pub slowest: Vec<Step>,
 }
 

@@ -13,7 +13,6 @@ use rustix::io::{Errno, FdFlags, fcntl_setfd};
 use rustix::process::{getpid, getppid};
 
 /// The child inherits only its standard streams. On Linux, it is killed when the spawning thread ends.
-#[expect(clippy::disallowed_methods, reason = "lists descriptors, not data")]
 pub fn confine_child(command: &mut Command) -> std::io::Result<()> {
     let open = std::fs::read_dir(if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" })?;
     let numbers = open.flatten().filter_map(|it| it.file_name().to_str()?.parse::<RawFd>().ok());
