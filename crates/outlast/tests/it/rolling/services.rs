@@ -65,17 +65,21 @@ fn a_broken_service_rolls_back_after_one_domain_and_a_good_one_survives_a_leader
     all_ready(server, 1);
 }
 
-#[test]
-fn a_worker_that_fails_retires_or_cannot_replay_orchestrations_is_rolled_back() {
-    let scratch = Scratch::new();
-    let server = &Server::start_with(&scratch.join("data"), HOSTING);
-    server.run_json(&words("instance start waits --id open"));
+fn create_worker(server: &Server) {
     let worker = python("upgraded_worker.py");
     let mut create = words("service create app --instances 1 --env RELEASE=first --");
     create.extend(
         [worker.get_program()].into_iter().chain(worker.get_args()).map(|it| it.to_str().expect("UTF-8")),
     );
     server.run_json(&create);
+}
+
+#[test]
+fn a_worker_that_fails_retires_or_cannot_replay_orchestrations_is_rolled_back() {
+    let scratch = Scratch::new();
+    let server = &Server::start_with(&scratch.join("data"), HOSTING);
+    server.run_json(&words("instance start waits --id open"));
+    create_worker(server);
     poll(server, "instance show open", |it| it["status"] == "running");
 
     // No timeout could tell these releases from a slow start.
@@ -114,4 +118,23 @@ fn a_worker_that_fails_retires_or_cannot_replay_orchestrations_is_rolled_back() 
     poll(server, "upgrade status 4", |it| it["nodes"][0]["state"] == "observing");
     server.run_json(&words("instance start order"));
     until_unhealthy(4, "3 of 3 activities failed");
+}
+
+#[test]
+fn a_task_that_failed_before_does_not_hold_a_release_but_a_hanging_activity_does() {
+    let scratch = Scratch::new();
+    let server = &Server::start_with(&scratch.join("data"), HOSTING);
+    server.run_json(&words("instance start doomed --id doomed"));
+    server.run_json(&words("instance start order --id good"));
+    create_worker(server);
+    poll(server, "instance show good", |it| it["status"] == "completed");
+    poll(server, "instance history doomed", |it| it.to_string().contains("no such parcel"));
+    let upgrade = "service upgrade app --no-wait --unhealthy-timeout 1h";
+    start(server, 1, &format!("{upgrade} --env RELEASE=second --observe 2s"));
+    ends_as(server, 1, "completed");
+
+    start(server, 2, &format!("{upgrade} --env RELEASE=hanging --observe 1h"));
+    poll(server, "upgrade status 2", |it| it["nodes"][0]["state"] == "observing");
+    server.run_json(&words("instance start order"));
+    poll(server, "upgrade status 2", |it| it["detail"].to_string().contains("ship has not succeeded"));
 }

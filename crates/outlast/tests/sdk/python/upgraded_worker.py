@@ -1,11 +1,13 @@
 """A hosted worker whose release is chosen by the variable RELEASE.
 
 `failing` fails every greeting, `retiring` no longer registers `waits`, and `incompatible` removes a step from it.
-In `unpaid` an activity fails, and is retried much later. Other values are good releases.
+In `unpaid` an activity fails, and is retried much later. In `hanging` the next one never returns.
+Other values are good releases. The activity of `doomed` fails in all of them.
 """
 
 import os
 import signal
+import threading
 from collections.abc import Generator
 from datetime import timedelta
 
@@ -32,15 +34,30 @@ def charge(_: task.ActivityContext, __: object) -> None:
         raise ValueError("wrong password")
 
 
-def order(ctx: task.OrchestrationContext, _: object) -> Generator[task.Task[list[None]], object, None]:
+def ship(_: task.ActivityContext, parcel: int) -> None:
+    if parcel < 0:
+        raise ValueError("no such parcel")
+    if RELEASE == "hanging":
+        threading.Event().wait()
+
+
+def order(ctx: task.OrchestrationContext, _: object) -> Generator[object, object, None]:
     policy = task.RetryPolicy(first_retry_interval=timedelta(hours=1), max_number_of_attempts=2)
     yield task.when_all([ctx.call_activity(charge, input=n, retry_policy=policy) for n in range(3)])
+    yield ctx.call_activity(ship, input=1)
+
+
+def doomed(ctx: task.OrchestrationContext, _: object) -> Generator[object, object, None]:
+    policy = task.RetryPolicy(first_retry_interval=timedelta(seconds=0.5), max_number_of_attempts=1000)
+    yield ctx.call_activity(ship, input=-1, retry_policy=policy)
 
 
 worker = TaskHubGrpcWorker(host_address=os.environ["OUTLAST_GRPC_ADDRESS"])
 worker.add_orchestrator(greet)
 worker.add_orchestrator(order)
+worker.add_orchestrator(doomed)
 worker.add_activity(charge)
+worker.add_activity(ship)
 if RELEASE != "retiring":
     worker.add_orchestrator(waits)
 worker.use_work_item_filters()
