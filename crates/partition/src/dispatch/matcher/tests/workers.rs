@@ -406,7 +406,7 @@ fn an_activity_goes_to_another_worker_after_the_configured_timeout() {
 #[test]
 fn under_light_load_each_worker_gets_each_step() {
     for second in [Filter::Everything, only(Kind::Activity, &[("pay", &[]), ("ship", &[])])] {
-        let (mut table, mut seen) = (Table::new(), std::collections::BTreeSet::new());
+        let (mut table, mut seen) = (Table::new(), BTreeSet::new());
         table.worker(1, 1);
         table.matcher.connect(Eligibility::new(second, String::new(), String::new()), slots(1, 1), 2);
         for (ordinal, name) in (0..20).zip(["pay", "ship"].into_iter().cycle()) {
