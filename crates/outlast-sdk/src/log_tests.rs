@@ -87,10 +87,14 @@ async fn pay(ctx: Context, cents: i64) -> Result<i64, Failure> {
 
 #[tokio::test]
 async fn each_line_is_logged_once_within_its_span() {
+    let hub = || TestHub::new().orchestration(pay).activity(charge).entity::<Till>();
+    // With only one subscriber, `tracing` disables a callsite that another test's thread reaches first. So this run
+    // registers them all, and the second subscriber enables them.
+    let _first = tracing::subscriber::set_default(Log(Arc::default()));
+    assert_eq!(hub().run(pay, 5).await, Ended::Completed(5));
     let seen = Arc::new(Mutex::new(Seen::default()));
     let _log = tracing::subscriber::set_default(Log(Arc::clone(&seen)));
-    let mut hub = TestHub::new().orchestration(pay).activity(charge).entity::<Till>();
-    assert_eq!(hub.run(pay, 5).await, Ended::Completed(5));
+    assert_eq!(hub().run(pay, 5).await, Ended::Completed(5));
     let lines = seen.lock().unwrap().lines.clone();
     let expected = [
         "activity instance_id=pay-1 name=charge task_id=1",
