@@ -89,6 +89,10 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_service_ready", "hosting is not enabled in this run"),
     ("outlast_service_failures_total", "as above"),
     ("outlast_service_output_bytes_total", "as above"),
+    ("outlast_service_memory_bytes", "as above"),
+    ("outlast_service_oom_kills_total", "as above"),
+    ("outlast_service_instances_desired", "as above"),
+    ("outlast_service_instances_ready", "as above"),
 ];
 
 async fn start() -> Server {
@@ -371,6 +375,10 @@ async fn work_of_every_kind(server: &Server) -> Bench {
 /// A gauge that may be back at its initial value whenever it is read. `log_writer` tests it.
 const RETURNS: &str = "outlast_log_segments";
 
+/// Gauges that may or may not change during a run.
+const OF_THE_MACHINE: [&str; 3] =
+    ["outlast_disk_free_bytes", "outlast_disk_size_bytes", "outlast_process_resident_memory_bytes"];
+
 /// A sample, or a histogram's number of samples.
 fn value(samples: &BTreeMap<String, f64>, name: &str) -> f64 {
     let found = samples.get(name).or_else(|| samples.get(&format!("{name}_count")));
@@ -384,7 +392,7 @@ async fn every_metric_changes_in_a_run_or_is_exempt() {
     let _bench = work_of_every_kind(&server).await;
     let expected: Vec<&str> = UNMOVED.iter().map(|(name, _)| *name).collect();
     let mut unmoved = server.node().metrics().names();
-    unmoved.retain(|name| *name != RETURNS);
+    unmoved.retain(|name| *name != RETURNS && !OF_THE_MACHINE.contains(name));
     let moving = async {
         while unmoved.len() > expected.len() {
             let after = scrape(&server).await;
