@@ -17,7 +17,7 @@ use crate::routes;
         description = "The admin API of Outlast: task hubs, instances and the cluster. Errors are RFC 9457 problems with a stable code.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
-    components(schemas(ProblemBody))
+    components(schemas(ProblemBody, api::FanOut))
 )]
 struct Api;
 
