@@ -114,7 +114,8 @@ mod tests {
     #[test]
     fn all_projects_are_counted_and_a_crash_or_an_empty_run_fails() {
         let good = "Passed!  - Failed:     0, Passed:    12, Skipped:     0";
-        let bad = "  Failed A.B(c: [1]) [26 ms]\nwhy\nFailed!  - Failed:     1, Passed:     2, Skipped:     0";
+        let bad =
+            "  Failed A.B(c: [1]) [26 ms]\nwhy\nFailed!  - Failed:     1, Passed:     2, Skipped:     0";
         let mut tally = Tally::default();
         count(&mut tally, prints(&format!("{good}\n{bad}"), 1)).unwrap();
         assert_eq!(tally.reasons.remove(0).to_string(), "  Failed A.B(c: [1]) [26 ms]\nwhy\n");
