@@ -48,15 +48,12 @@ fn work(member: &Member, report: &WorkReport) -> InstanceWork {
     }
 }
 
-/// The workers of the ready instances.
+/// The workers of the instances that are ready or already have one.
 pub(super) async fn baseline(node: &Node, upgrade: &Upgrade, service: &Service) -> WorkerBaseline {
     let reports = reports(node, upgrade, service, String::new()).await;
-    let ready = upgrade
-        .progress
-        .members
-        .iter()
-        .zip(&reports)
-        .filter(|(it, _)| !upgrade.baseline.unready.contains(&it.node));
+    let ready = upgrade.progress.members.iter().zip(&reports).filter(|(it, report)| {
+        !upgrade.baseline.unready.contains(&it.node) || report.iter().any(|it| !it.workers.is_empty())
+    });
     let instances: Vec<_> =
         ready.filter_map(|(member, report)| Some(work(member, report.as_ref()?))).collect();
     let filters: Vec<&BTreeSet<String>> = reports.iter().flatten().flat_map(|it| &it.workers).collect();
