@@ -5,8 +5,6 @@ use std::time::Duration;
 use api::{HubName, HubNameQuery, SCHEMA, Session};
 use axum::Json as JsonBody;
 use axum::extract::State;
-use node::Node;
-use partition::messages::Unavailable;
 use runtime::auth::{Action, Principal, Resource};
 
 use super::extract::Params;
@@ -74,14 +72,11 @@ async fn resolve_hub_name(
 ) -> Result<JsonBody<HubName>, Problem> {
     let node = app.node()?;
     let other = if !node.is_one_of_several() {
-        Box::pin(other_spelling(node, &name)).await.ok()
+        node.respell_hub(&name).await.ok()
     } else if node.catalog().cached().hubs.iter().any(|hub| hub.name == name) {
         None
     } else {
-        tokio::time::timeout(CATALOG_WAIT, Box::pin(other_spelling(node, &name)))
-            .await
-            .ok()
-            .and_then(Result::ok)
+        tokio::time::timeout(CATALOG_WAIT, node.respell_hub(&name)).await.ok().and_then(Result::ok)
     };
     let is_visible = |hub: &String| {
         [Action::Connect, Action::Read, Action::Secure]
@@ -89,14 +84,4 @@ async fn resolve_hub_name(
             .any(|it| app.allow(it, Resource::Hub(hub)).is_ok())
     };
     Ok(JsonBody(HubName { schema: SCHEMA, name: other.flatten().filter(is_visible).unwrap_or(name) }))
-}
-
-/// Follows the rule for SDK calls, and then also considers deleted hubs.
-async fn other_spelling(node: &Node, name: &str) -> Result<Option<String>, Unavailable> {
-    if let Some(active) = node.respell_hub(name).await? {
-        return Ok(Some(active));
-    }
-    let mut hubs = node.catalog().hubs().await?;
-    hubs.retain(|hub| hub.name.eq_ignore_ascii_case(name));
-    Ok(if let [only] = hubs.as_slice() { Some(only.name.clone()) } else { None })
 }

@@ -16,14 +16,21 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) fn resolve(mut invocation: Invocation) -> Result<Cli, Failed> {
     // Most commands use this hub, and should not pay for a second request.
     invocation.hubs.remove("default");
-    if invocation.hubs.is_empty() {
+    // A script that repeats the deletion of `Orders` must not go on to `orders`.
+    let is_exact = ["hub delete", "hub remove"].contains(&invocation.path.as_str())
+        && !invocation.cli.global.is_hub_typed;
+    if is_exact || invocation.hubs.is_empty() {
         return Ok(invocation.cli);
     }
     let (global, mut spellings) = (&invocation.cli.global, BTreeMap::new());
     super::run_with_cleanup(async {
         let client = Client::of(global);
         for typed in &invocation.hubs {
-            if let Some(name) = other_spelling(&client, typed, invocation.store.as_ref()).await {
+            let mut other = other_spelling(&client, typed, invocation.store.as_ref()).await;
+            if other.is_none() && ["hub undelete", "hub remove"].contains(&invocation.path.as_str()) {
+                other = deleted_spelling(&client, typed).await;
+            }
+            if let Some(name) = other {
                 global.hint(&format!("note: using task hub {name:?}"));
                 spellings.insert(typed.clone(), name);
             }
@@ -33,7 +40,7 @@ pub(crate) fn resolve(mut invocation: Invocation) -> Result<Cli, Failed> {
     invocation.respell(&spellings).map_err(|error| Failed::usage(error.to_string()))
 }
 
-/// If a hub was not found because several match its name, lists them instead of advising to create another.
+/// If a hub was not found but others match its name, lists them instead of advising to create another.
 pub(crate) fn name_candidates(failed: Failed, typed: &BTreeSet<String>, global: &Global) -> Failed {
     let mut hubs = Vec::new();
     if failed.is(&codes::HUB_NOT_FOUND) {
@@ -45,7 +52,7 @@ pub(crate) fn name_candidates(failed: Failed, typed: &BTreeSet<String>, global: 
     }
     let matching =
         |name: &String| Vec::from_iter(hubs.iter().filter(|it| it.eq_ignore_ascii_case(name)).cloned());
-    match typed.iter().filter(|name| !hubs.contains(name)).map(matching).find(|it| it.len() > 1) {
+    match typed.iter().filter(|name| !hubs.contains(name)).map(matching).find(|it| !it.is_empty()) {
         Some(names) => {
             failed.next(format!("use the exact name of one of these task hubs: {}", names.join(", ")))
         }
@@ -68,4 +75,11 @@ async fn other_spelling(client: &Client, typed: &str, store: Option<&api::Archiv
         }
     };
     has_no_backup.then_some(name)
+}
+
+/// The server matches only active hubs.
+async fn deleted_spelling(client: &Client, typed: &str) -> Option<String> {
+    let mut hubs = client.send(api::list_hubs()).await.ok()?.value.hubs;
+    hubs.retain(|it| it.name.eq_ignore_ascii_case(typed));
+    hubs.pop().map(|it| it.name).filter(|name| hubs.is_empty() && name != typed)
 }

@@ -45,6 +45,7 @@ fn a_hub_is_found_in_any_case_and_mistakes_get_usable_advice() {
     run("backup create --hub orders");
     assert_eq!(run("backup list --hub orders")["archives"].as_array().unwrap().len(), 1);
 
+    assert!(server.outlast(&words("hub delete orders --yes")).failed_with(4).contains("hubs: Orders"));
     run("hub delete --hub orders --yes");
     run("hub undelete ORDERS");
     run("hub create orders --partitions 1");
