@@ -195,6 +195,7 @@ async function drainANode() {
   await page.goto("node?id=n3");
   await follow("Drain");
   await see("OL-", "form .notice");
+  await page.waitForLoadState();
   await page.getByLabel("Skip the safety check").check();
   await see("outlast node drain n3 --force");
   await press("Drain");
