@@ -104,7 +104,7 @@ fn objects(store: &Path, folder: &str) -> Vec<PathBuf> {
 }
 
 /// A running node never sees the file half written.
-fn replace_file(file: &Path, text: &str) {
+pub(crate) fn replace_file(file: &Path, text: &str) {
     let new = file.with_extension("new");
     std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, file)).expect("the directory is writable");
 }

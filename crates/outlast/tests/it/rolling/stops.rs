@@ -1,9 +1,8 @@
 //! What a planned stop of a service instance waits for.
 
-use std::fs;
-
 use super::services::HOSTING;
 use super::{ends_as, eventually, poll, start, words};
+use crate::backup::replace_file;
 use crate::program::python;
 use crate::scratch::Scratch;
 use crate::server::{NOT_PASSED, Server};
@@ -26,7 +25,7 @@ fn a_process_serves_until_its_successor_can_and_a_rollback_waits_for_the_worker(
     let scratch = Scratch::new();
     let server = &Server::start_with(&scratch.join("data"), HOSTING);
     let (mode, worker) = (scratch.join("mode").display().to_string(), python("upgraded_worker.py"));
-    let set_mode = |text: &str| fs::write(&mode, text).unwrap();
+    let set_mode = |text: &str| replace_file(mode.as_ref(), text);
     let logged = |text: &str| poll(server, "service logs app", |it| it.to_string().contains(text));
     let serving = || {
         poll(server, "service resolve app", |it| it["endpoints"][0].is_object())["endpoints"][0]["pid"]
