@@ -23,6 +23,7 @@ use crate::admin::check_lock;
 use crate::backup::report::millis;
 use crate::backup::{BackupService, Location, require_cluster_version};
 
+const JOIN_ATTEMPTS: usize = 5;
 const TIMEOUT_SECONDS: u32 = 30;
 const TIMEOUT_SECONDS_MAX: u32 = 3_600;
 /// An owner with a more recent heartbeat is probably running.
@@ -196,6 +197,27 @@ impl BackupService {
         })
     }
 
+    /// Becomes the standby of a link that has lost its own. Returns the newest record either way.
+    async fn fill_vacancy(&self, store: &LinkStore, cluster: &str) -> Result<Option<Record>, OperationError> {
+        // The owner appends a record too, once its new archive is restorable.
+        for _ in 0..JOIN_ATTEMPTS {
+            let Some(last) = store.newest().await? else { return Ok(None) };
+            let is_member = last.standby.cluster == cluster || last.owner.cluster == cluster;
+            if is_member
+                || last.state() == State::Ended
+                || !last.lacks_standby()
+                || store.heartbeat(&last.standby.cluster).await?.is_some()
+            {
+                return Ok(Some(last));
+            }
+            let joined = Record { standby: self.link_member(cluster), ..last.next(State::Active) };
+            if store.append(&joined).await? {
+                return Ok(Some(joined));
+            }
+        }
+        Err(refused("the link changed meanwhile; repeat the command".to_owned()))
+    }
+
     pub(super) async fn joining_record(
         &self,
         (bucket, store): (&Bucket, &LinkStore),
@@ -203,18 +225,11 @@ impl BackupService {
         archive: Option<&str>,
         cluster: &str,
     ) -> Result<Record, OperationError> {
-        let mut last = store.newest().await?;
+        let mut last = self.fill_vacancy(store, cluster).await?;
         if let Some(live) = last.take_if(|record| record.state() != State::Ended) {
-            // This cluster lost its side of the link, by a forced deletion or a catalog recovery.
+            // This cluster has just joined, or lost its side of the link by a forced deletion or a catalog recovery.
             if live.standby.cluster == cluster || live.owner.cluster == cluster {
                 return Ok(live);
-            }
-            if live.lacks_standby() && store.heartbeat(&live.standby.cluster).await?.is_none() {
-                let replaced = Record { standby: self.link_member(cluster), ..live.next(State::Active) };
-                return match store.append(&replaced).await? {
-                    true => Ok(replaced),
-                    false => Err(refused("the link changed meanwhile; repeat the command".to_owned())),
-                };
             }
             let ended = live.next(State::Ended);
             if !history_of(bucket, hub, &live).await?.is_taken_over_since(&live.archive)
