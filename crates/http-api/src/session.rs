@@ -70,6 +70,9 @@ async fn resolve_hub_name(
     State(app): State<App>,
     Params(HubNameQuery { name }): Params<HubNameQuery>,
 ) -> Result<JsonBody<HubName>, Problem> {
+    if !engine::catalog::is_hub_name(&name) {
+        return Err(node::HubError::InvalidName(name).into());
+    }
     let node = app.node()?;
     let other = if !node.is_one_of_several() {
         node.respell_hub(&name).await.ok()

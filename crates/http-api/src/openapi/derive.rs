@@ -119,6 +119,7 @@ fn never_null(schema: &mut Object) {
 }
 
 fn bound(path: &str, name: &str, schema: &mut Object) {
+    let name = if path.ends_with("/session/hub") { "hub" } else { name };
     let (shortest, longest, pattern) = match name {
         "hub" | "taskHub" => (1, 64, "^[A-Za-z][A-Za-z0-9_-]*$"),
         // Durable Functions treats an empty value as absent.

@@ -36,6 +36,7 @@ const READ_TIME_MAX: Duration = Duration::from_secs(10);
 const PREVIEW_BYTES: usize = 1_024;
 /// Reads of an instance that keeps starting new executions.
 const TRIES_MAX: usize = 3;
+const NUMBER_MAX: u64 = 1_000_000_000;
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -59,6 +60,15 @@ async fn list(
     read_mode: ReadMode,
 ) -> Result<JsonBody<StepList>, Problem> {
     app.allow(Action::Read, Resource::Instance(&path.hub, &path.id))?;
+    let offset = query.offset.map(|it| it as u64);
+    for (name, value) in [("step", query.step), ("fan_out", query.fan_out), ("offset", offset)] {
+        if value > Some(NUMBER_MAX) {
+            return Err(Problem::new(
+                &codes::PARAMETER_INVALID,
+                format!("{name}: at most {NUMBER_MAX} is allowed"),
+            ));
+        }
+    }
     let steps = Box::pin(async {
         let hub = app.hub(&path.hub).await?;
         for _ in 0..TRIES_MAX {
