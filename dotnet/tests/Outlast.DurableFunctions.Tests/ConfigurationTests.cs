@@ -48,13 +48,22 @@ public sealed class ConfigurationTests(ConfigurationTests.Server server) : IClas
     public async Task FailedConnectionIsExplained(string hub, string connection, string expected)
     {
         options.HubName = hub;
-        using var factory = Factory(connection);
-        await factory.GetDurabilityProvider().StartAsync();
-        var log = await WaitForLogAsync(expected);
-        await factory.GetDurabilityProvider().StopAsync();
+        // A node admits any app until it has read a new hub's lease. The first refusal shows that it has.
+        await ConnectUntilRefusedAsync();
+        logs.Collector.Clear();
+        var log = await ConnectUntilRefusedAsync();
         Assert.DoesNotContain("Connected", log);
         Assert.DoesNotContain("secret", log);
         Assert.DoesNotContain(server.ClientToken, log);
+
+        async Task<string> ConnectUntilRefusedAsync()
+        {
+            using var factory = Factory(connection);
+            await factory.GetDurabilityProvider().StartAsync();
+            var lines = await WaitForLogAsync(expected);
+            await factory.GetDurabilityProvider().StopAsync();
+            return lines;
+        }
     }
 
     [Fact]
