@@ -147,6 +147,9 @@ impl Bench {
         let mut client = TaskHubSidecarServiceClient::connect(address).await.expect("a connection");
         let one =
             proto::GetWorkItemsRequest { max_concurrent_orchestration_work_items: 1, ..Default::default() };
+        // With this header, dropping the worker is a crash even if its stream ends before its connection.
+        let mut one = tonic::Request::new(one);
+        one.metadata_mut().insert("outlast-keeps-work", "v1".parse().expect("ASCII"));
         let items = client.get_work_items(one).await;
         Self { client, items: items.expect("a stream").into_inner() }
     }
