@@ -89,11 +89,19 @@ fn hint_fences(warnings: &[api::Warning], global: &Global) {
     }
 }
 
+/// An older disk that has everything in the store looks like a restart.
+fn hint_evidence(receipts: &[LinkReceipt], global: &Global) {
+    if is_table(global) && receipts.iter().any(|it| it.complete && cell::plain(&it.kind) == "failover") {
+        global.hint("note: a failover's count holds only if the old owner returned with its latest disk");
+    }
+}
+
 pub(super) fn print_link(link: &Document<HubLink>, global: &Global) -> Result<Exit, Failed> {
     output::show(link, LINK, global)?;
     if is_table(global) && !link.receipts.is_empty() {
         output::print("\n")?;
         output::show_list(link, "receipts", &link.receipts, RECEIPT, global)?;
+        hint_evidence(&link.receipts, global);
     }
     hint_problems(link, global);
     hint_fences(&link.warnings, global);
@@ -110,6 +118,7 @@ pub(super) fn print_receipt(receipt: &Document<LinkReceipt>, global: &Global) ->
             receipt.hub, receipt.id
         ));
     }
+    hint_evidence(std::slice::from_ref(&receipt.value), global);
     receipt.note.iter().for_each(|note| global.hint(&cell::plain(note)));
     Ok(Exit::Done)
 }
