@@ -5,6 +5,7 @@
 //! alone.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use platform::Mode;
@@ -14,11 +15,10 @@ use super::index::{At, Group};
 use super::open::len_u64;
 use super::scan::{Found, scan};
 use super::segment;
-use super::survey::Pages;
 use super::types::{GroupKey, Tail};
 use super::wal::Wal;
 use crate::error::Error;
-use crate::format::v1::{self, Append, Carried, Fact};
+use crate::format::v1::{self, Append, Carried, Fact, HEADER_LEN};
 use crate::mutants;
 
 /// Above this many segments, expensive recycling is worthwhile.
@@ -85,6 +85,7 @@ impl Wal {
             self.sync()?;
             let retired = segment::retire(&*self.disk, &self.dir, self.oldest);
             self.fatal("retire a segment", retired)?;
+            self.extents.remove(self.oldest);
             self.oldest += 1;
             self.usage.recycled += 1;
         }
@@ -130,17 +131,31 @@ impl Wal {
         ordinal: u64,
     ) -> Result<BTreeMap<GroupKey, Holding>, Error> {
         let file = segment::open(&*self.disk, &self.dir, ordinal, Mode::Read)?;
-        let frames = scan(&segment::read(&file)?, ordinal);
-        let mut pages = Pages::new(&*self.disk, &self.dir);
         let mut holdings: BTreeMap<GroupKey, Holding> = BTreeMap::new();
-        for whole in appends(&frames) {
-            let sequence = whole.first().map_or(0, |frame| frame.header.sequence);
-            for record in pages.append(&whole)?.records {
-                let key = GroupKey::from(record.group);
-                if groups.contains(&key) {
-                    holdings.entry(key).or_default().take(record.fact, sequence);
+        let mut collect = |range: Range<u64>| -> Result<(), Error> {
+            let (offset, bytes) = (range.start, segment::read_range(&file, range)?);
+            for whole in appends(&scan(&bytes, ordinal)) {
+                let parts = whole.iter().map(|it| &bytes[it.offset + HEADER_LEN..][..it.header.length]);
+                let append = Append::decode(&Vec::from_iter(parts).concat()[..]).map_err(|error| {
+                    let why = format!("valid checksum but unknown content: {error}");
+                    Error::CorruptLog {
+                        file: file.path.clone(),
+                        offset: offset + len_u64(whole[0].offset),
+                        why,
+                    }
+                })?;
+                for record in append.records {
+                    let key = GroupKey::from(record.group);
+                    if groups.contains(&key) {
+                        holdings.entry(key).or_default().take(record.fact, whole[0].header.sequence);
+                    }
                 }
             }
+            Ok(())
+        };
+        match self.extents.live(&self.index, groups, ordinal) {
+            Some(ranges) => ranges.into_iter().try_for_each(collect)?,
+            None => collect(0..file.size)?,
         }
         Ok(holdings)
     }

@@ -4,6 +4,7 @@
 //! never reused, so stale frames in a recycled file are ignored. The first ordinal is secret, so a user
 //! payload cannot imitate a frame. A name is durable only after its directory is synced.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -67,7 +68,13 @@ pub(super) fn open(disk: &dyn Disk, dir: &Path, ordinal: u64, mode: Mode) -> Res
 
 /// All bytes of a segment.
 pub(super) fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
-    let size = usize::try_from(segment.size).map_err(|_| Error::CorruptLog {
+    read_range(segment, 0..segment.size)
+}
+
+/// The bytes in `range`, as far as the file reaches.
+pub(super) fn read_range(segment: &Segment, range: Range<u64>) -> Result<Vec<u8>, Error> {
+    let size = range.end.min(segment.size).saturating_sub(range.start);
+    let size = usize::try_from(size).map_err(|_| Error::CorruptLog {
         file: segment.path.clone(),
         offset: 0,
         why: format!("invalid size of {} bytes", segment.size),
@@ -77,7 +84,10 @@ pub(super) fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
     let mut piece = vec![0; PIECE.min(size)];
     for start in (0..size).step_by(PIECE) {
         let piece = &mut piece[..PIECE.min(size - start)];
-        segment.file.read_at(piece, len_u64(start)).map_err(Error::io("read", &segment.path))?;
+        segment
+            .file
+            .read_at(piece, range.start + len_u64(start))
+            .map_err(Error::io("read", &segment.path))?;
         if !is_zero(piece) {
             bytes[start..start + piece.len()].copy_from_slice(piece);
         }

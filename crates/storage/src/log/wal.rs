@@ -11,6 +11,7 @@ use std::sync::Arc;
 use platform::{Disk, Lock};
 use prost::Message as _;
 
+use super::extents::Extents;
 use super::index::{At, Index};
 use super::open::{self, len_u64};
 use super::replay;
@@ -34,6 +35,7 @@ pub struct Wal {
     /// Ordinal of the oldest segment on disk.
     pub(super) oldest: u64,
     pub(super) index: Index,
+    pub(super) extents: Extents,
     /// Summary of the groups that the latest append touched.
     pub(super) previous: Option<v1::Previous>,
     /// Sequence and checksum of the newest frame.
@@ -221,6 +223,7 @@ impl Wal {
             spare: None,
             oldest: 1,
             index: Index::default(),
+            extents: Extents::default(),
             previous: None,
             sequence: 0,
             crc: 0,
@@ -393,10 +396,12 @@ impl Wal {
             self.index.note_cut(ordinal);
             self.end = Tail::Whole;
         }
+        let (at, size) = (At { ordinal, sequence: first }, self.segment()?.size);
+        self.extents.note(&append.records, at, offset..offset + len_u64(bytes.len()), size);
         let mut touched = BTreeMap::new();
         for record in &append.records {
             touched.insert(GroupKey::from(record.group), record.number);
-            self.index.note(record, At { ordinal, sequence: first });
+            self.index.note(record, at);
         }
         self.previous = Some(replay::previous(first, &touched, &self.index, append.cut));
         self.usage.frames += count;
