@@ -70,6 +70,9 @@ pub fn all() -> Vec<Mutant> {
 /// Seeded bugs that few seeds detect, each with one seed that does. If a simulator change invalidates it, the search
 /// tries all seeds and prints a replacement.
 const FOUND_BY: &[(&str, u64)] = &[
+    ("rollout-stops-the-last-instance", 80),
+    ("rollout-forgets-a-dead-node", 21),
+    ("rollout-ignores-missing-workers", 31),
     ("pins-ignored", 9),
     ("holes-ignored", 6),
     ("unarchived-entries-compacted", 32),
