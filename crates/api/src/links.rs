@@ -261,6 +261,9 @@ pub struct LinkReceipt {
     /// Why the list is not exact.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// What the complete receipt of a failover covers, and on which evidence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
     /// The caller on whose attestation `complete` rests, if it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attested_by: Option<String>,

@@ -39,6 +39,11 @@ pub fn lacks_descriptors(error: &io::Error) -> bool {
 pub trait File: Send + Sync + fmt::Debug {
     /// Fills `bytes` from `offset`; reading past the end is `UnexpectedEof`.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
+    /// The whole contents.
+    fn read_all(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; usize::try_from(self.len()?).map_err(io::Error::other)?];
+        self.read_at(&mut bytes, 0).map(|()| bytes)
+    }
     /// Writes all of `bytes` at `offset`, growing the file if need be. Until the next successful
     /// sync, a crash may keep all of it, none, or any of its sectors.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
@@ -63,6 +68,12 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Writes to a file that was removed, moved or replaced succeed, but are lost at the next start.
     fn is_at(&self, _path: &Path) -> bool {
         true
+    }
+    /// Stores a number outside the file's contents, where copying those cannot roll it back. It is not durable.
+    fn set_counter(&self, _value: u64) {}
+    /// That number, or a far higher one if something else has written to the file. `None` if the system cannot tell.
+    fn counter(&self) -> Option<u64> {
+        None
     }
     /// Whether the file holds no bytes.
     fn is_empty(&self) -> io::Result<bool> {

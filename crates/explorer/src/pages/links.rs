@@ -189,6 +189,7 @@ pub(crate) async fn receipt(ctx: &Context<'_>) -> Result<Page> {
             (fact("Lost requests", &loss(&it)))
             @if let Some(by) = &it.attested_by { (fact("Latest disk attested by", by)) }
         } }
+        @if let Some(scope) = &it.scope { p { (scope) } }
         @if !it.lost_requests.is_empty() { (view::card("Lost requests", &lost)) }
     };
     Ok(Page::fixed(&title(&it), body))

@@ -33,7 +33,7 @@ impl CatalogClient {
     }
 
     /// Like [`Self::cached`], but falls back to the copy on disk after a restart.
-    pub(crate) fn last_accepted_layout(&self) -> Arc<Layout> {
+    pub fn last_accepted_layout(&self) -> Arc<Layout> {
         let cached = self.cached();
         if !cached.placements.is_empty() {
             return cached;

@@ -54,13 +54,8 @@ impl Frontiers {
     /// A missing or damaged file counts as empty, which confirms nothing.
     pub(super) fn load(node: &Node) -> Self {
         let read = || -> Option<Saved> {
-            let file = node
-                .platform()
-                .disk
-                .open(&node.config().node.data_dir.join(FILE), platform::Mode::Read)
-                .ok()?;
-            let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok()?];
-            file.read_at(&mut bytes, 0).ok()?;
+            let path = node.config().node.data_dir.join(FILE);
+            let bytes = node.platform().disk.open(&path, platform::Mode::Read).ok()?.read_all().ok()?;
             frame::open(FILE, &bytes).ok()
         };
         Self { saved: read().unwrap_or_default().frontiers, ..Self::default() }

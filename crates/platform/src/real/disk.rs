@@ -44,6 +44,14 @@ struct RealLock {
 impl Lock for RealLock {}
 
 impl File for RealFile {
+    fn set_counter(&self, value: u64) {
+        super::file_identity::set_counter(&self.file, value);
+    }
+
+    fn counter(&self) -> Option<u64> {
+        super::file_identity::counter(&self.file)
+    }
+
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
         self.file.read_exact_at(bytes, offset)
     }

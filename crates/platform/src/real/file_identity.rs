@@ -5,9 +5,12 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// These can be rolled back while they are mounted.
 const REVERTIBLE: [&str; 8] = ["zfs", "nfs", "cifs", "smb", "ceph", "fuse", "lustre", "gpfs"];
+/// A counter is a modification time, in microseconds since the year 2000. Some archive formats refuse earlier times.
+const COUNTER_ZERO: Duration = Duration::from_secs(946_684_800);
 
 pub(super) fn identity(path: &Path) -> Option<String> {
     let read = |name: &str| fs::read_to_string(name).ok();
@@ -31,6 +34,18 @@ pub(super) fn identity(path: &Path) -> Option<String> {
 
 pub(super) fn is_as_written(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|it| (it.mtime(), it.mtime_nsec()) == (it.ctime(), it.ctime_nsec()))
+}
+
+pub(super) fn set_counter(file: &fs::File, value: u64) {
+    if file.set_modified(UNIX_EPOCH + COUNTER_ZERO + Duration::from_micros(value)).is_err() {
+        // Only a file's owner may choose the time. Any writer can reset it, which voids the stale value.
+        drop(file.set_len(0));
+    }
+}
+
+pub(super) fn counter(file: &fs::File) -> Option<u64> {
+    let modified = file.metadata().and_then(|it| it.modified()).ok()?;
+    modified.duration_since(UNIX_EPOCH + COUNTER_ZERO).ok()?.as_micros().try_into().ok()
 }
 
 /// The id, file system type and device of the innermost mount with `path`, unless it is [`REVERTIBLE`].

@@ -111,6 +111,6 @@ pub(super) fn print_receipt(receipt: &Document<LinkReceipt>, global: &Global) ->
             receipt.hub, receipt.id
         ));
     }
-    receipt.note.iter().for_each(|note| global.hint(&cell::plain(note)));
+    receipt.note.iter().chain(&receipt.scope).for_each(|note| global.hint(&cell::plain(note)));
     Ok(Exit::Done)
 }

@@ -195,7 +195,7 @@ impl Host for NodeHost<'_> {
                 indexes,
                 archived,
                 archived_through,
-                disk_since: Some(self.service.node.continuity.since),
+                disk_since: Some(self.service.node.continuity().since),
                 ..Heartbeat::default()
             },
             restorable,
@@ -234,7 +234,7 @@ impl Host for NodeHost<'_> {
 
     async fn list_loss(&self, transfer: &Transfer) -> Result<Loss, Failure> {
         let (view, hub) = self.hub().await?;
-        Ok(Box::pin(self.service.list_loss(&view, &hub, transfer)).await?)
+        Ok(Box::pin(self.service.list_loss(&view, &hub, transfer, &self.link.peer().cluster)).await?)
     }
 
     async fn retire(&self) -> Result<(), Failure> {

@@ -13,6 +13,7 @@ use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join_all};
 use node::Hub;
 use node::catalog::access::audit_event;
+use node::lifecycle::continuity::CLOCK_TOLERANCE;
 use procedures::OperationError;
 use prost::Message;
 use runtime::observe::codes;
@@ -79,10 +80,15 @@ impl BackupService {
         view: &HubView,
         hub: &Hub,
         transfer: &Transfer,
+        new_owner: &str,
     ) -> Result<Loss, OperationError> {
+        let store = self.stores.link_store_at(&view.backup.url, &view.name)?;
+        // A machine that is resumed from a snapshot lags until its clock is set, which then voids its own evidence.
+        let seen = store.heartbeat(new_owner).await?.map_or(transfer.at, |it| it.at);
+        let is_lagging = Timestamp::from(seen).max(transfer.at.into()).since(self.now()) > CLOCK_TOLERANCE;
         let queued = self.queued_writes(view.id, u64::MAX).await?;
         let cluster = self.node.catalog().backups().await?.cluster;
-        let beat = self.stores.link_store_at(&view.backup.url, &view.name)?.heartbeat(&cluster).await?;
+        let beat = store.heartbeat(&cluster).await?;
         let newest_disk = beat.as_ref().and_then(|it| it.disk_since).map(Timestamp::from);
         let mut loss = if view.backup.archive == transfer.archive {
             match Box::pin(archive_barrier(view, hub, Barrier::default())).await {
@@ -117,7 +123,7 @@ impl BackupService {
                 queued.unchecked.join(", ")
             );
         }
-        if !are_latest(&queued.disks_since, transfer.cut.complete_through(), newest_disk) {
+        if is_lagging || !are_latest(&queued.disks_since, transfer.cut.complete_through(), newest_disk) {
             loss.note += UNVERIFIED_DISK;
         }
         loss.requests.extend(queued.requests);

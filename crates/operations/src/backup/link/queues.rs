@@ -75,7 +75,7 @@ impl BackupService {
             name: name(number).unwrap_or_default(),
         });
         let note = queued.fault().map(|error| error.to_string()).unwrap_or_default();
-        Reply { requests: requests.collect(), note, disk_since: Some(self.node.continuity.since) }
+        Reply { requests: requests.collect(), note, disk_since: Some(self.node.continuity().since) }
     }
 
     /// Stops queueing on every node, and lists what is queued.
