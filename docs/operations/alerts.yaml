@@ -247,6 +247,7 @@ groups:
           next: "outlast upgrade status; outlast explain OL-8035"
       - alert: OutlastBackupRpoHigh
         expr: max by (hub) (outlast_backup_rpo_seconds) > 300
+        for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The last {{ $value }} seconds of writes to task hub {{ $labels.hub }} are not restorable"

@@ -23,6 +23,7 @@ mod listing;
 pub mod mutants;
 pub mod objects;
 mod partition_log;
+pub mod restarts;
 pub mod retention;
 pub mod stage;
 mod store;

@@ -29,6 +29,8 @@ pub enum Service {
     CloseReplaced = 60,
     /// What the cluster has uploaded to an archive.
     ArchiveFrontier = 61,
+    /// Since when the node's WAL has stayed in place.
+    DiskSince = 62,
     /// The individual workers of a hub.
     Workers = 64,
     /// The node's share of a hub's starts, failures and backlog.

@@ -65,6 +65,18 @@ pub trait Host {
     fn freeze_if_stale(&self, _url: &str) -> impl Future<Output = Result<(), OperationError>> {
         std::future::ready(Ok(()))
     }
+    /// Records a [restart](archive::restarts) that may have erased writes after `archived`. It precedes every upload.
+    fn check_disks(
+        &self,
+        _archive: &Archive,
+        _archived: Timestamp,
+    ) -> impl Future<Output = Result<(), Error>> {
+        std::future::ready(Ok(()))
+    }
+    /// When the hub was created or restored, if that is known.
+    fn hub_created(&self) -> Option<Timestamp> {
+        None
+    }
     /// Sends the partition's mark to the other nodes, and returns it together with the marks that they have.
     fn exchange_marks(&self, archive: &Archive, mark: &Mark) -> impl Future<Output = Frontier>;
     /// Counts uploaded log bytes and new gaps.
@@ -160,6 +172,7 @@ impl<'a, H: Host> Uploader<'a, H> {
             (None, None)
         };
         if state.is_archiving() {
+            self.host.check_disks(&archive, state.progress.at.into()).await?;
             let has_snapshot =
                 state.progress.snapshot >= state.progress.run.max(state.snapshot_wanted).max(1);
             match chain {
@@ -306,7 +319,8 @@ impl<'a, H: Host> Uploader<'a, H> {
         // The gap closes within seconds. The failed verification stays visible until another one passes.
         archive.record_verification(self.host.now(), Err(error.clone())).await?;
         // It is not known how much is lost.
-        let exposed_since = Some(Timestamp::from(descriptor.started).min(progress.at.into()).into());
+        let oldest = self.host.hub_created().unwrap_or(descriptor.started.into());
+        let exposed_since = Some(oldest.min(progress.at.into()).into());
         self.start_run(archive, status, &ArchiveProgress { error, exposed_since, ..progress.clone() }).await
     }
 

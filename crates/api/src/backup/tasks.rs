@@ -129,6 +129,9 @@ pub struct RestorePoint {
     pub retreat_ms: u64,
     /// Last log index of each partition.
     pub indexes: Vec<u64>,
+    /// The intervals whose writes it lacks if the cluster's disks were rolled back then. `backup create` omits them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unverified_restarts: Vec<crate::TimeRange>,
     /// Number of orchestration instances, after a verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<u64>,

@@ -26,6 +26,7 @@ use runtime::tasks::propagate_panic;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::disks::DiskCheck;
 use super::events::FeedReporter;
 use super::history::fork_error;
 use super::{BackupService, off_runtime};
@@ -43,6 +44,7 @@ pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
                 hub: Arc::clone(&hub),
                 partition,
                 answered: watch::Sender::default(),
+                disk_check: watch::Sender::default(),
             },
         );
         Some(move || leader.clone().run(signals.clone()))
@@ -58,6 +60,8 @@ struct Leader {
     partition: PartitionId,
     /// The nodes that took part in the last exchange of marks.
     answered: watch::Sender<Vec<NodeId>>,
+    /// The last one in this leadership and configuration.
+    disk_check: watch::Sender<Option<DiskCheck>>,
 }
 
 impl Leader {
@@ -87,7 +91,9 @@ impl Leader {
         loop {
             if let Ok(status) = self.local_status().await {
                 let problem = problem(hub, &status, &[], self.service.now(), config.rpo_warning);
-                if reporter.report(status.exposed_since(), problem.clone()) {
+                // Without a snapshot, the writes from before the archive began are not restorable either.
+                let unarchived = if status.state.progress.snapshot == 0 { self.hub_created() } else { None };
+                if reporter.report(unarchived.or(status.exposed_since()), problem.clone()) {
                     match &problem {
                         Some((code, cause)) => {
                             tracing::warn!(code = code.id, hub, partition, cause, "{}", code.title)
@@ -102,6 +108,7 @@ impl Leader {
     }
 
     async fn upload(&self, generation: u64, mut signals: watch::Receiver<Signals>) {
+        self.disk_check.send_replace(None);
         let mut interval = self.service.node.config().backup.interval;
         // A link shortens the pause between uploads, but not that between checks of the archive.
         let mut uploader = Uploader::new(self, (self.partition, generation), interval, writer::SEGMENT_BYTES);
@@ -230,6 +237,19 @@ impl Host for Leader {
 
     async fn freeze_if_stale(&self, url: &str) -> Result<(), OperationError> {
         self.service.stores.freeze_if_stale(self.hub.id(), url).await
+    }
+
+    async fn check_disks(&self, archive: &Archive, archived: Timestamp) -> Result<(), Error> {
+        let (partition, last) = ((self.hub.id(), self.partition), *self.disk_check.borrow());
+        let check =
+            Box::pin(DiskCheck::run(&self.service.node, partition, (archive, archived), last)).await?;
+        self.disk_check.send_replace(Some(check));
+        Ok(())
+    }
+
+    fn hub_created(&self) -> Option<Timestamp> {
+        let layout = self.service.node.catalog().last_accepted_layout();
+        layout.hubs.iter().find(|it| it.id == self.hub.id()).map(|it| it.created)
     }
 
     async fn exchange_marks(&self, archive: &Archive, mark: &Mark) -> Frontier {

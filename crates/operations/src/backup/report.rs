@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::{BackupProgress, BackupVerification, HubBackupStatus, RestoreState, Warning};
 use archive::objects::Verification;
+use archive::restarts::Restart;
 use archive::{Cut, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{RestoreJob, RestoreStage, Transferred};
@@ -36,13 +37,18 @@ pub fn cut(hub: &str, url: &str, archive: &str, cut: &Cut) -> api::RestorePoint 
         at: show_time(cut.at),
         retreat_ms: millis(cut.retreat),
         indexes: cut.points.iter().map(|it| it.index).collect(),
-        instances: None,
+        ..api::RestorePoint::default()
     }
 }
 
 /// A cut that was found in a store.
 pub fn point(point: &RestorePoint) -> api::RestorePoint {
-    cut(&point.descriptor.hub.name, &point.url, &point.archive.id, &point.cut)
+    let cut = cut(&point.descriptor.hub.name, &point.url, &point.archive.id, &point.cut);
+    api::RestorePoint { unverified_restarts: restarts(&point.restarts), ..cut }
+}
+
+pub(super) fn restarts(all: &[Restart]) -> Vec<api::TimeRange> {
+    all.iter().map(|it| api::TimeRange { from: show_time(it.from), to: show_time(it.to) }).collect()
 }
 
 /// Extrapolates the remaining time from the average rate.

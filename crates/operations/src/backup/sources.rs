@@ -39,6 +39,8 @@ pub struct RestorePoint {
     pub descriptor: Descriptor,
     /// The position in each partition.
     pub cut: Cut,
+    /// The intervals whose writes it may lack.
+    pub restarts: Vec<archive::restarts::Restart>,
 }
 
 /// A place for one staged table file, which is removed on drop.

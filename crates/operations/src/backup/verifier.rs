@@ -71,7 +71,8 @@ impl BackupService {
                 // Without the right to delete, leftover pins would suspend retention before it meets the denial.
                 retention::unpin(&archive, "probe").await?;
                 let keep = self.node.config().faults.retention_time(DAY * hub.backup.keep_days);
-                retention::prune(&archive, keep, self.now()).await
+                let deleted = retention::prune(&archive, keep, self.now()).await?;
+                archive::restarts::prune(&archive).await.map(|()| deleted)
             };
             match Box::pin(prune).await {
                 Ok(objects) => tracing::debug!(hub = hub.name, objects, "backup retention ran"),

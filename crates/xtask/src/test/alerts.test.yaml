@@ -214,15 +214,15 @@ tests:
       - series: outlast_backup_problem{hub="orders",code="OL-6015"}
         values: _x9 1x1
     alert_rule_test:
-      - { eval_time: 4m, alertname: OutlastBackupRpoHigh }
+      - { eval_time: 6m, alertname: OutlastBackupRpoHigh }
       - { eval_time: 6m, alertname: OutlastBackupGap }
       - { eval_time: 8m, alertname: OutlastBackupBroken }
-      - eval_time: 6m
+      - eval_time: 7m
         alertname: OutlastBackupRpoHigh
         exp_alerts:
           - exp_labels: { severity: warning, hub: orders }
             exp_annotations:
-              summary: The last 360 seconds of writes to task hub orders are not restorable
+              summary: The last 420 seconds of writes to task hub orders are not restorable
               next: outlast backup status orders; outlast explain OL-6013
       - eval_time: 8m
         alertname: OutlastBackupGap

@@ -32,6 +32,7 @@ const PROVIDERS: &[Provider] = &[
     ("OUTLAST_STORES", sdks::stores),
     ("OUTLAST_BROWSER", sdks::browser_tools),
     ("OUTLAST_CHROMIUM", || Ok(Tool::Chromium.find()?)),
+    ("OUTLAST_FAKETIME", || Ok(Tool::Faketime.find()?)),
     ("OUTLAST_HELM", || Ok(Tool::Helm.find()?)),
     ("OUTLAST_EXAMPLES", build::examples),
 ];

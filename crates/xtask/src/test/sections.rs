@@ -51,7 +51,7 @@ pub(super) const EXTENDED: &[Section] = &[
     section(
         "blackbox",
         "published SDKs, the browser, object stores and the other black-box tests",
-        &[Python, Java, Go, Chromium, Helm],
+        &[Python, Java, Go, Chromium, Helm, Faketime],
         Run::Test(blackbox::rest),
     ),
     section(

@@ -136,6 +136,9 @@ async fn show_point(
             "verified: checksums, state digests and message cursors match; instances: {instances}"
         ));
     }
+    if let Some(warning) = api::restart_warning(&point.unverified_restarts) {
+        global.hint(&cell::plain(&warning));
+    }
     Ok(Exit::Done)
 }
 

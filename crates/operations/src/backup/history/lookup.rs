@@ -204,7 +204,9 @@ impl HubHistory {
     ) -> Result<RestorePoint, Error> {
         let (archive, descriptor) = opened.clone();
         let cut = Timeline::load(&archive).await?.cut(at).await?;
-        Ok(RestorePoint { url: self.url.clone(), archive, descriptor, cut })
+        let mut restarts = archive::restarts::load(&archive).await?;
+        restarts.retain(|it| at.is_none_or(|at| it.from < at));
+        Ok(RestorePoint { url: self.url.clone(), archive, descriptor, cut, restarts })
     }
 
     fn explain(&self, at: Option<Timestamp>, ranges: &[RestoreRange]) -> String {

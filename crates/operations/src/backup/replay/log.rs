@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::Omission;
 use archive::history::{Cause, Histories, Record};
+use archive::restarts::{self, Restart};
 use archive::stage::salvage::{LOG_END, LogScan};
 use archive::stage::{Entries, Meter};
 use archive::{Archive, Bucket, Error, Timeline, link, show_time};
@@ -56,6 +57,8 @@ pub(in crate::backup) struct Coverage {
     pub(super) unused: Vec<String>,
     /// The archives of former owners that restarted before their fence, each with a time before that restart.
     pub(super) restarted: Vec<(String, Timestamp)>,
+    /// This cluster's own restarts within the spans. What a rollback erased then, no restore has rolled back.
+    pub(super) own_restarts: Vec<Restart>,
 }
 
 /// The archives of one hub.
@@ -251,9 +254,13 @@ impl HubLog<'_> {
                 }
             };
             coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
+            let (restarts, is_handed_over) =
+                (restarts::load(&archive).await?, self.is_handed_over(&span.archive));
             let reader = SpanReader {
                 archive: archive.clone(),
                 span: span.clone(),
+                restarts: restarts.clone(),
+                is_handed_over,
                 until,
                 expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current),
                 scratch: self.service.scratch(),
@@ -264,8 +271,11 @@ impl HubLog<'_> {
                 self.service.stores.staging(&archive, work).await?;
             visitor = returned;
             coverage.unknown.extend(gaps.into_iter().map(|problem| Omission { problem, remedy: None }));
-            let restart = before_restart.into_iter().min().filter(|_| self.is_handed_over(&span.archive));
-            coverage.restarted.extend(restart.map(|at| (span.archive.clone(), at)));
+            match before_restart.into_iter().min() {
+                Some(at) if is_handed_over => coverage.restarted.push((span.archive.clone(), at)),
+                Some(at) => coverage.own_restarts.extend(restarts.into_iter().filter(|it| it.from >= at)),
+                None => {}
+            }
             if !freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it))) {
                 let is_covered = is_flushed || until.is_some_and(|until| until <= coverage.through);
                 coverage
@@ -318,9 +328,13 @@ impl HubLog<'_> {
     }
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct SpanReader {
     archive: Archive,
     span: Span,
+    restarts: Vec<Restart>,
+    /// Another cluster wrote it. If that ran release 0.1.0, an older disk shows only as a change of term.
+    is_handed_over: bool,
     until: Option<Timestamp>,
     /// Only a log that starts before the first thaw is known to hold every request.
     expects_thaw: bool,
@@ -333,12 +347,18 @@ struct Ends {
     gaps: Vec<String>,
     /// The freeze reasons of each partition that was read to the end of its log.
     freezes: Vec<Vec<String>>,
-    /// For each partition whose term changed before it was superseded, the time of its last command in the first
-    /// term. An older disk shows only as such a change, and lacks what the newer one had not uploaded.
+    /// For each partition that may have continued on an older disk before it was superseded, a time before that.
     before_restart: Vec<Timestamp>,
 }
 
 impl SpanReader {
+    /// The time through which the log is exact, if an older disk may have returned between two entries.
+    fn restart_between(&self, (term, at): (u64, Timestamp), next: (u64, Timestamp)) -> Option<Timestamp> {
+        let end = self.until.map_or(next.1, |until| until.min(next.1));
+        let recorded = self.restarts.iter().find(|it| at < it.to && it.from < end).map(|it| it.from);
+        recorded.or((self.is_handed_over && term != next.0).then_some(at))
+    }
+
     async fn read(&self, visitor: &mut dyn Visitor) -> Result<Ends, OperationError> {
         let (Self { archive, span, scratch, .. }, mut ends) = (self, Ends::default());
         for partition in (0..archive.partitions).filter(|it| span.after.of(*it) < span.through.of(*it)) {
@@ -355,12 +375,12 @@ impl SpanReader {
             let is_superseded = start.is_some_and(|it| it.freezes.iter().any(|it| it == FROZEN_SUPERSEDED));
             let mut is_watching = is_at_end && !(is_superseded && range.0 > 0);
             while let Some((id, entry)) = scan.next_entry().await? {
-                match previous.replace((id.term, entry.at.into())) {
-                    Some((term, at)) if is_watching && term != id.term => {
-                        ends.before_restart.push(at);
-                        is_watching = false;
-                    }
-                    Some(_) | None => {}
+                let next = (id.term, entry.at.into());
+                if let Some(before) = previous.replace(next).filter(|_| is_watching)
+                    && let Some(at) = self.restart_between(before, next)
+                {
+                    ends.before_restart.push(at);
+                    is_watching = false;
                 }
                 is_watching &= !matches!(
                     &entry.command,

@@ -82,6 +82,7 @@ impl BackupService {
             let Scan { mut found, mut spool, mut receipt, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
             (receipt.archived_through, receipt.unknown) = (show_time(coverage.through), coverage.unknown);
+            receipt.warnings.extend(api::restart_warning(&super::report::restarts(&coverage.own_restarts)));
             found.sort_by_key(|it| it.at);
             if !options.again
                 && let Err(why) = Box::pin(self.mark_repeats(own, &target, &mut found, options)).await

@@ -12,6 +12,7 @@ mod linked;
 mod linked_store_loss;
 mod replace;
 mod replay;
+mod rollback;
 mod store_faults;
 mod undo;
 

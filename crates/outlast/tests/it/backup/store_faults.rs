@@ -212,3 +212,22 @@ fn a_restore_pauses_for_its_store_and_lets_others_pass() {
     waiting.succeeded();
     assert_eq!(instances(&server, "copy"), ["first"]);
 }
+
+#[test]
+fn the_rpo_metric_covers_the_whole_hub_until_the_first_snapshot() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", &[]);
+    let rpo = |hub: &str| -> Option<u64> {
+        let name = format!("outlast_backup_rpo_seconds{{hub=\"{hub}\"}} ");
+        server.metrics().iter().find_map(|it| it.strip_prefix(&name)?.parse().ok())
+    };
+    bucket.deny("data", &["put ", "/pages/"]);
+    for command in ["hub create older", "hub create orders", "backup enable orders --to s3://bucket"] {
+        run(&server, command);
+    }
+    let age = until_it_is(|| rpo("orders"), |it| *it >= Some(3));
+    run(&server, "backup enable older --to s3://bucket");
+    assert!(until_it_is(|| rpo("older"), |it| *it > Some(0)) >= age);
+    bucket.deny("data", &[]);
+    until_it_is(|| rpo("older"), |it| *it == Some(0));
+}

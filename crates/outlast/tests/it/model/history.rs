@@ -30,6 +30,8 @@ pub(super) struct Branch {
     pub(super) created: Vec<Timestamp>,
     /// Whether its archive has lost an object, or a disk copy has tried to continue it.
     pub(super) is_disturbed: bool,
+    /// The acknowledged writes that a rollback of its disk has erased.
+    pub(super) erased: Ids,
 }
 
 impl Branch {
@@ -42,6 +44,7 @@ impl Branch {
             backed_up: Timestamp::MIN,
             created: Vec::new(),
             is_disturbed: false,
+            erased: Ids::new(),
         }
     }
 

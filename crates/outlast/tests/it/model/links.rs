@@ -6,7 +6,6 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::client::{Client, ids, items, text, time};
-use super::history::Ids;
 use super::nodes::Cluster;
 use super::operations::call_once;
 use super::plan::Topology;
@@ -22,8 +21,6 @@ pub(super) struct Standby {
     pub(super) cluster: Cluster,
     /// After a failover, the index of the branch whose loss it has yet to report.
     unreported: Option<usize>,
-    /// The acknowledged writes that a rollback of its disk has erased.
-    erased: Ids,
 }
 
 fn is_promoted(link: &Value) -> bool {
@@ -42,7 +39,7 @@ impl World {
     pub(super) fn link(&mut self) {
         let mut cluster = self.new_cluster();
         cluster.start();
-        self.standby = Some(Standby { cluster, unreported: None, erased: Ids::new() });
+        self.standby = Some(Standby { cluster, unreported: None });
         self.join();
     }
 
@@ -53,7 +50,7 @@ impl World {
 
     /// A standby reaches the live branch without help, and never accepts a write.
     pub(super) fn check_standby(&mut self) {
-        let Some(Standby { cluster, unreported: None, .. }) = &self.standby else { return };
+        let Some(Standby { cluster, unreported: None }) = &self.standby else { return };
         let (standby, since) = (cluster.client(), self.history.live().live.start);
         self.assert_refuses(&standby, "the standby");
         standby.wait_for(LINK, &|it| {
@@ -133,10 +130,7 @@ impl World {
         program.signal("CONT");
         let before = self.history.live().acknowledged();
         self.write();
-        // No restore point can have these writes, but the receipt must still account for them.
-        let erased = &self.history.live().acknowledged() - &before;
-        self.history.live_mut().writes.retain(|id, _| !erased.contains(id));
-        self.standby().erased = erased;
+        self.history.live_mut().erased = &self.history.live().acknowledged() - &before;
         self.owner.kill();
         std::fs::remove_dir_all(&data).unwrap();
         std::fs::rename(older, data).unwrap();
@@ -207,9 +201,8 @@ impl World {
         let (client, branch) = (self.owner.client(), self.standby().unreported.take().unwrap());
         let link = client.wait_for(LINK, &|it| !last_receipt(it)["lost"].is_null());
         let receipt = client.get(&format!("{LINK}/receipts/{}", last_receipt(&link)["id"]));
-        let erased = std::mem::take(&mut self.standby().erased);
         let (old, kept) = (&self.history.branches[branch], &self.history.branches[branch + 1].inherited);
-        let (lost, listed) = (&(&old.acknowledged() - kept) | &erased, ids(&receipt["lost_requests"]));
+        let (lost, listed) = (&old.acknowledged() - kept, ids(&receipt["lost_requests"]));
         assert!(listed.is_disjoint(kept), "the receipt lists writes that were kept: {receipt}");
         if receipt["complete"] == true {
             assert!(lost.is_subset(&listed), "the receipt understates the loss of {lost:?}: {receipt}");
@@ -269,7 +262,7 @@ impl World {
 
     /// An old owner that has not returned becomes the rival.
     pub(super) fn unlink(&mut self) {
-        let Standby { cluster, unreported, .. } = self.standby.take().unwrap();
+        let Standby { cluster, unreported } = self.standby.take().unwrap();
         let mut sides = vec![self.owner.client()];
         sides.extend(unreported.is_none().then(|| cluster.client()));
         let side = &sides[self.pick(sides.len())];
