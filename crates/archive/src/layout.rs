@@ -12,7 +12,7 @@
 //! data/<archive>/verified, superseded               Verification, Claim
 //! data/<archive>/floors/*, pins/*, forks/*          a time each
 //! data/<archive>/gaps/*                             Mark, see `frontier::gaps`
-//! data/<archive>/restarts/*                         see `restarts`
+//! data/<archive>/restarts/*, skews/*                two times each
 //! data/<archive>/damage/*                           see `damage`
 //! data/<archive>/<lineage>/<partition>/head         Head
 //!                          .../log/<index>          Segment

@@ -25,8 +25,10 @@ pub mod objects;
 mod partition_log;
 pub mod restarts;
 pub mod retention;
+pub mod skews;
 pub mod stage;
 mod store;
+mod time_pairs;
 mod timeline;
 pub mod writer;
 

@@ -7,12 +7,12 @@ use engine::partition::command::Moment;
 use engine::time::Timestamp;
 use futures_util::future::try_join;
 
-use crate::{Archive, Error};
+use crate::{Archive, Error, time_pairs};
 
 const FOLDER: &str = "restarts";
 
 /// A start without evidence of the latest disks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restart {
     /// The archive was complete through this time.
     pub from: Timestamp,
@@ -41,18 +41,6 @@ impl Restart {
         let to = others.iter().map(|it| it.since.into()).max()?;
         (verified.len() <= disks.len() / 2).then_some(Self { from, to })
     }
-
-    /// The name holds both times, so a listing is enough to read them.
-    fn path(self, archive: &Archive) -> String {
-        let [from, to] = [self.from, self.to].map(|it| format!("{}-{}", it.seconds(), it.nanos()));
-        archive.path(&format!("{FOLDER}/{from}-{to}"))
-    }
-
-    fn parse(name: &str) -> Option<Self> {
-        let time = |parts: &[&str]| Some(Timestamp::new(parts[0].parse().ok()?, parts[1].parse().ok()?));
-        let parts: [&str; 4] = Vec::from_iter(name.split('-')).try_into().ok()?;
-        Some(Self { from: time(&parts[..2])?, to: time(&parts[2..])? })
-    }
 }
 
 /// Adds a restart to an archive if the store confirms it. Safe to repeat.
@@ -71,22 +59,11 @@ pub async fn record(
     let (head, (_, descriptor)) = try_join(archive.head(partition), archive.bucket.open(&archive.id)).await?;
     let (idle, started) = (head.map_or(archived, |it| it.through.into()), descriptor.started.into());
     let Some(Restart { from, to }) = judge(archived.max(idle).max(started)) else { return Ok(()) };
-    let path = Restart { from: from.max(started), to }.path(archive);
-    archive.bucket.create(&path, &Moment::from(to)).await.map(drop)
+    time_pairs::add(archive, FOLDER, [from.max(started), to]).await
 }
 
-async fn list(archive: &Archive) -> Result<Vec<Restart>, Error> {
-    Ok(archive
-        .bucket
-        .list(&archive.path(FOLDER))
-        .await?
-        .iter()
-        .filter_map(|it| Restart::parse(&it.name))
-        .collect())
-}
-
+/// They must be sorted.
 fn merge(mut restarts: Vec<Restart>) -> Vec<Restart> {
-    restarts.sort();
     restarts.dedup_by(|next, kept| {
         let overlaps = next.from <= kept.to;
         if overlaps {
@@ -99,15 +76,14 @@ fn merge(mut restarts: Vec<Restart>) -> Vec<Restart> {
 
 /// The disjoint intervals of all partitions, oldest first. Call it after reading the restore points that it qualifies.
 pub async fn load(archive: &Archive) -> Result<Vec<Restart>, Error> {
-    list(archive).await.map(merge)
+    Ok(merge(
+        time_pairs::list(archive, FOLDER).await?.into_iter().map(|[from, to]| Restart { from, to }).collect(),
+    ))
 }
 
 /// Deletes the intervals that ended before the oldest restore point that retention keeps.
 pub async fn prune(archive: &Archive) -> Result<(), Error> {
-    let Some((floor, _)) = archive.times("floors").await?.pop() else { return Ok(()) };
-    let expired = list(archive).await?.into_iter().filter(|it| it.to < floor);
-    let paths = Vec::from_iter(expired.map(|it| it.path(archive)));
-    archive.bucket.store.delete_many(&paths).await
+    time_pairs::prune(archive, FOLDER, |[_, to]| to).await
 }
 
 #[cfg(test)]
@@ -146,8 +122,9 @@ mod tests {
 
     #[test]
     fn overlapping_intervals_become_one() {
-        let listed =
-            ["8-0-9-0", "2-0-3-0", "1-0-5-0", "4-0-6-0", "notes.txt"].into_iter().filter_map(Restart::parse);
-        assert_eq!(merge(listed.collect()), [(1, 6), (8, 9)].map(restart));
+        assert_eq!(
+            merge([(1, 5), (2, 3), (4, 6), (8, 9)].map(restart).into()),
+            [(1, 6), (8, 9)].map(restart)
+        );
     }
 }

@@ -54,6 +54,18 @@ impl MaintenanceStatus {
         progress.exposed_since.or(dropped).or(self.pending_since).map(Timestamp::from)
     }
 
+    /// Whether log time is so far ahead of the clock that it does not tell the age of a write.
+    pub fn is_ahead_of(&self, now: Timestamp) -> bool {
+        Timestamp::from(self.now).since(now) > archive::skews::TOLERANCE
+    }
+
+    /// [`Self::exposed_since`] by the clock. While log time is ahead, it runs a tenth slower and omits any downtime.
+    pub fn exposed_by_clock(&self, now: Timestamp) -> Option<Timestamp> {
+        let since = self.exposed_since()?;
+        let age = Timestamp::from(self.now).since(since);
+        Some(since.min(now.minus(if self.is_ahead_of(now) { age + age / 9 } else { age })))
+    }
+
     /// Whether entries were dropped and no later snapshot exists yet.
     pub fn has_open_gap(&self) -> bool {
         let progress = &self.state.progress;

@@ -65,12 +65,12 @@ pub trait Host {
     fn freeze_if_stale(&self, _url: &str) -> impl Future<Output = Result<(), OperationError>> {
         std::future::ready(Ok(()))
     }
-    /// Records a [restart](archive::restarts) that may have erased writes after `archived`. It precedes every upload.
-    fn check_disks(
+    /// Records a [restart](archive::restarts) or a [skew](archive::skews). It precedes every upload.
+    fn record_caveats(
         &self,
         _archive: &Archive,
-        _archived: Timestamp,
-    ) -> impl Future<Output = Result<(), Error>> {
+        _status: &MaintenanceStatus,
+    ) -> impl Future<Output = Result<(), OperationError>> {
         std::future::ready(Ok(()))
     }
     /// When the hub was created or restored, if that is known.
@@ -172,7 +172,7 @@ impl<'a, H: Host> Uploader<'a, H> {
             (None, None)
         };
         if state.is_archiving() {
-            self.host.check_disks(&archive, state.progress.at.into()).await?;
+            self.host.record_caveats(&archive, &status).await?;
             let has_snapshot =
                 state.progress.snapshot >= state.progress.run.max(state.snapshot_wanted).max(1);
             match chain {

@@ -176,6 +176,9 @@ pub struct BackupArchive {
     /// back, later restore points lack writes that were acknowledged in them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unverified_restarts: Vec<TimeRange>,
+    /// Explains those intervals, and the periods in which the backup's times differ from the clock.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// An object that is missing or corrupt. The ranges leave out the times that need it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<Warning>,
@@ -216,22 +219,6 @@ impl ArchiveCheck {
         };
         format!("At {}, {now}. {before}.", self.at)
     }
-}
-
-/// Explains [`BackupArchive::unverified_restarts`], if there are any.
-pub fn restart_warning(restarts: &[TimeRange]) -> Option<String> {
-    let (TimeRange { from, to }, earlier) = restarts.split_last()?;
-    let others = match earlier {
-        [] => String::new(),
-        [only] => format!(" The same holds from {} to {}.", only.from, only.to),
-        [first, ..] => {
-            format!(" The same holds for {} earlier restarts since {}.", earlier.len(), first.from)
-        }
-    };
-    Some(format!(
-        "The cluster restarted without evidence of its latest disks. After a reboot, nothing is missing. If it was \
-         restored from a copy or snapshot, the backup may lack writes acknowledged from {from} to {to}.{others}"
-    ))
 }
 
 /// An interval between two restore points.

@@ -93,6 +93,9 @@ pub struct InstanceRestore {
     pub open_timers: usize,
     /// IDs of its sub-orchestrations. Each needs a restore of its own if it was purged.
     pub children: Vec<String>,
+    /// Why the restore point may differ from what clients saw at its time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Request to restore everything that was purged in an interval, other than by retention.

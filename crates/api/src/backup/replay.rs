@@ -80,7 +80,7 @@ pub struct ReplayRequest {
     pub positions: Vec<String>,
     /// Also resubmit commands whose original the receiving hub already contains.
     pub again: bool,
-    /// Attests that the cluster from which a restore took the hub over has not run on an older copy of its disks.
+    /// Attests that no cluster that wrote the window has run on an older copy of its disks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub attest_latest_disk: bool,
     /// List the commands, and submit none.

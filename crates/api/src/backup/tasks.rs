@@ -132,6 +132,9 @@ pub struct RestorePoint {
     /// The intervals whose writes it lacks if the cluster's disks were rolled back then. `backup create` omits them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unverified_restarts: Vec<crate::TimeRange>,
+    /// Explains those intervals, and the periods in which the backup's times differ from the clock.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Number of orchestration instances, after a verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<u64>,

@@ -37,8 +37,9 @@ impl History {
 /// The claim is kept, because it is the only fence against a node of release 0.1.0.
 pub async fn objects_of(archive: &Archive) -> Result<Vec<(String, u64)>, Error> {
     let mut objects = vec![(archive.path("verified"), 0)];
-    let mut folders =
-        ["floors", "pins", "forks", "gaps", "restarts", "damage"].map(|it| archive.path(it)).to_vec();
+    let mut folders = ["floors", "pins", "forks", "gaps", "restarts", "skews", "damage"]
+        .map(|it| archive.path(it))
+        .to_vec();
     for partition in 0..archive.partitions {
         objects.push((archive.partition_path(partition, "head"), 0));
         folders.extend(["snapshots", "pages", "log"].map(|it| archive.partition_path(partition, it)));

@@ -40,6 +40,16 @@ impl Heartbeat {
     /// The pause of a standby that has nothing new to report.
     pub const IDLE_EVERY: Duration = Duration::from_secs(5);
 
+    /// An owner's heartbeat, corrected for a clock that is ahead.
+    pub fn earlier_by(&self, ahead: Duration) -> Self {
+        let earlier = |at: &Moment| Timestamp::from(*at).minus(ahead).max(Timestamp::ZERO).into();
+        Self {
+            at: earlier(&self.at),
+            archived_through: self.archived_through.iter().map(earlier).collect(),
+            ..self.clone()
+        }
+    }
+
     /// By an owner's heartbeat: the time up to which a table that has reached `index` has every write.
     pub fn confirms(&self, partition: usize, index: u64) -> Timestamp {
         let has = |indexes: &[u64]| indexes.get(partition).is_some_and(|needed| index >= *needed);

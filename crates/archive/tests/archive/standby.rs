@@ -90,6 +90,21 @@ fn an_entry_waits_for_its_dependency_also_after_a_restart() {
 }
 
 #[test]
+fn entries_from_the_future_do_not_advance_the_time_through_which_a_standby_is_complete() {
+    let (_store, [mut first, mut second]) = hub();
+    let mut node = Node::new(&first.archive);
+    node.upstream.heartbeat = Heartbeat { at: time(20).into(), indexes: vec![3, 3], ..Heartbeat::default() };
+    node.follow(20).unwrap();
+    first.work(60).upload();
+    second.work(60).upload();
+    for now in [30, 70, 71, 72] {
+        node.follow(now).unwrap();
+        assert_eq!((node.cut().indexes, node.cut().complete_through()), (vec![5, 5], time(20)));
+    }
+    assert_eq!(node.cut_power().cut().complete_through(), time(20));
+}
+
+#[test]
 fn only_partitions_that_the_heartbeat_shows_behind_are_polled_until_it_stops() {
     let (store, [mut first, mut second]) = hub();
     let mut node = Node::new(&first.archive);

@@ -103,7 +103,7 @@ fn ranges(ctx: &Context<'_>, list: &ArchiveList) -> Markup {
                     p { "Any time from " code { (it.from) } " to " code { (it.to) } }
                 }
                 @if let Some(checked) = &archive.checked { p { (checked.summary()) } }
-                @if let Some(text) = api::restart_warning(&archive.unverified_restarts) { p { (text) } }
+                @for text in &archive.warnings { p { (text) } }
             }
         } @else {
             (view::empty(

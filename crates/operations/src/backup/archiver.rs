@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use archive::frontier::{Frontier, Mark};
 use archive::objects::LogEntry;
+use archive::skews::Skew;
 use archive::writer::{self, Snapshot};
 use archive::{Archive, Error};
 use engine::catalog::backup::BackupConfig;
 use engine::id::{NodeId, PartitionId};
+use engine::partition::command::Moment;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
 use engine::time::Timestamp;
@@ -45,6 +47,7 @@ pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
                 partition,
                 answered: watch::Sender::default(),
                 disk_check: watch::Sender::default(),
+                skew: watch::Sender::default(),
             },
         );
         Some(move || leader.clone().run(signals.clone()))
@@ -62,6 +65,8 @@ struct Leader {
     answered: watch::Sender<Vec<NodeId>>,
     /// The last one in this leadership and configuration.
     disk_check: watch::Sender<Option<DiskCheck>>,
+    /// The last one that they have recorded.
+    skew: watch::Sender<Option<Skew>>,
 }
 
 impl Leader {
@@ -83,17 +88,51 @@ impl Leader {
         self.hub.visit(self.partition, Partition::maintenance_status).await
     }
 
+    /// A time no later than the oldest write that is not restorable. `inherited` was exposed when this leader began.
+    fn exposed_since(
+        &self,
+        status: &MaintenanceStatus,
+        inherited: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
+        let omits_downtime =
+            status.is_ahead_of(now) && inherited.is_some() && inherited == status.exposed_since();
+        // Without a snapshot, the writes from before the archive began are not restorable either.
+        let oldest =
+            if omits_downtime || status.state.progress.snapshot == 0 { self.hub_created() } else { None };
+        oldest.into_iter().chain(status.exposed_by_clock(now)).min()
+    }
+
+    /// Records a difference between log time and the clock, unless it is what remains of the last one.
+    async fn check_clock(&self, archive: &Archive, local: &MaintenanceStatus) -> Result<(), OperationError> {
+        let (before, known) = (self.service.now(), *self.skew.borrow());
+        let new = |log: Moment| {
+            Skew::between(before, log.into(), self.service.now())
+                .filter(|it| known.is_none_or(|known| !known.explains(*it)))
+        };
+        if new(local.now).is_none() {
+            return Ok(());
+        }
+        // A status has the time of the partition's last step, which the first read renews.
+        self.read(self.partition).await?;
+        if let Some(skew) = new(self.read(self.partition).await?.now) {
+            skew.record(archive).await?;
+            self.skew.send_replace(Some(skew));
+        }
+        Ok(())
+    }
+
     /// Updates metrics and health independently of uploads, which may hang.
     async fn report_regularly(&self) {
         let (node, hub, partition) = (&self.service.node, self.hub.name(), self.partition.0);
         let (config, reporter) = (&node.config().backup, node.metrics().backups.reporter(hub));
         let mut feed = FeedReporter::of_archiver(self.partition);
+        let mut inherited = None;
         loop {
             if let Ok(status) = self.local_status().await {
-                let problem = problem(hub, &status, &[], self.service.now(), config.rpo_warning);
-                // Without a snapshot, the writes from before the archive began are not restorable either.
-                let unarchived = if status.state.progress.snapshot == 0 { self.hub_created() } else { None };
-                if reporter.report(unarchived.or(status.exposed_since()), problem.clone()) {
+                let (now, inherited) = (node.now(), *inherited.get_or_insert(status.exposed_since()));
+                let problem = problem(hub, &status, &[], now, config.rpo_warning);
+                if reporter.report(self.exposed_since(&status, inherited, now), problem.clone()) {
                     match &problem {
                         Some((code, cause)) => {
                             tracing::warn!(code = code.id, hub, partition, cause, "{}", code.title)
@@ -109,6 +148,7 @@ impl Leader {
 
     async fn upload(&self, generation: u64, mut signals: watch::Receiver<Signals>) {
         self.disk_check.send_replace(None);
+        self.skew.send_replace(None);
         let mut interval = self.service.node.config().backup.interval;
         // A link shortens the pause between uploads, but not that between checks of the archive.
         let mut uploader = Uploader::new(self, (self.partition, generation), interval, writer::SEGMENT_BYTES);
@@ -116,14 +156,19 @@ impl Leader {
             interval = interval.min(LINKED_INTERVAL);
         }
         // At most one. It runs beside the log upload, so that a long snapshot does not raise the RPO.
-        let mut snapshots = JoinSet::new();
+        let (mut snapshots, mut has_new_snapshot) = (JoinSet::new(), false);
         let mut ticks = tokio::time::interval(interval);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
-                Some(ended) = snapshots.join_next() => uploader.finished = propagate_panic(ended),
-                _ = ticks.tick() => {}
+                Some(ended) = snapshots.join_next() => {
+                    (uploader.finished, has_new_snapshot) = (propagate_panic(ended), true);
+                }
+                // Restore points begin at the last partition's snapshot, which an idle partition's head must pass.
+                _ = ticks.tick() => if std::mem::take(&mut has_new_snapshot) {
+                    uploader.renew_head();
+                },
                 Ok(()) = signals.changed() => {}
             }
             let answered = self.answered.borrow().clone();
@@ -188,7 +233,7 @@ pub(super) fn problem(
 ) -> Option<(&'static Code, String)> {
     let progress = &status.state.progress;
     let late =
-        status.exposed_since().filter(|since| now.since(*since) > rpo_warning || status.has_open_gap());
+        status.exposed_by_clock(now).filter(|since| now.since(*since) > rpo_warning || status.has_open_gap());
     let late = late.map(|since| exposure(status, since, all));
     if let Some(error) = fork_error(hub, &status.state) {
         return Some((error.code(), error.to_string()));
@@ -239,12 +284,17 @@ impl Host for Leader {
         self.service.stores.freeze_if_stale(self.hub.id(), url).await
     }
 
-    async fn check_disks(&self, archive: &Archive, archived: Timestamp) -> Result<(), Error> {
+    async fn record_caveats(
+        &self,
+        archive: &Archive,
+        status: &MaintenanceStatus,
+    ) -> Result<(), OperationError> {
+        let archived = status.state.progress.at.into();
         let (partition, last) = ((self.hub.id(), self.partition), *self.disk_check.borrow());
         let check =
             Box::pin(DiskCheck::run(&self.service.node, partition, (archive, archived), last)).await?;
         self.disk_check.send_replace(Some(check));
-        Ok(())
+        Box::pin(self.check_clock(archive, status)).await
     }
 
     fn hub_created(&self) -> Option<Timestamp> {

@@ -222,7 +222,8 @@ impl BackupService {
                     Source::open(&point.archive, partition, point.cut.points[partition as usize], &meter)
                         .await?;
                 let mut table = source.stage(&scratch.disk, &scratch.path).await?;
-                request.import(&node, &hub, &mut table, &point).await
+                let restored = request.import(&node, &hub, &mut table, &point).await?;
+                Ok(api::InstanceRestore { warnings: point.caveats.warnings(), ..restored })
             };
             self.stores.staging(&archive, work).await
         })

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use api::{ArchiveCheck, ArchiveList, BackupArchive, SCHEMA, TimeRange};
 use archive::objects::{Descriptor, Verification};
-use archive::restarts::{self, Restart};
 use archive::{Archive, Error, Timeline, show_time};
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all, try_join, try_join_all};
 use procedures::OperationError;
 use runtime::observe::codes;
 
+use super::caveats::Caveats;
 use super::report::{verification, warning};
 use super::{BackupService, Selector};
 
@@ -52,7 +52,7 @@ impl BackupService {
 struct Survey {
     timeline: Timeline,
     verified: Option<Verification>,
-    restarts: Vec<Restart>,
+    caveats: Caveats,
     /// The number and the size of its objects; `None` if they will not be read.
     to_read: Option<(usize, u64)>,
 }
@@ -60,9 +60,9 @@ struct Survey {
 impl Survey {
     async fn load(archive: &Archive, presence_only: bool) -> Result<Self, Error> {
         let (mut timeline, verified) = try_join(Timeline::load(archive), archive.verification()).await?;
-        let (_, restarts) = try_join(timeline.ranges(), restarts::load(archive)).await?;
+        let (_, caveats) = try_join(timeline.ranges(), Caveats::load(archive)).await?;
         let to_read = if presence_only { None } else { timeline.size().await? };
-        Ok(Self { timeline, verified, restarts, to_read })
+        Ok(Self { timeline, verified, caveats, to_read })
     }
 
     fn reserve(&mut self, budget: &mut (usize, u64)) {
@@ -73,7 +73,7 @@ impl Survey {
 
     /// Fills in the ranges, and returns some damage if there is any.
     async fn finish(self, listed: &mut BackupArchive, now: Timestamp) -> Result<Option<Error>, Error> {
-        let Self { mut timeline, verified, restarts, to_read } = self;
+        let Self { mut timeline, verified, caveats, to_read } = self;
         let contents = to_read.is_some()
             && tokio::time::timeout(READ_WAIT, timeline.read_all()).await.ok().transpose()?.is_some();
         let from = timeline.checked_from().await?.map(show_time);
@@ -81,7 +81,7 @@ impl Survey {
         let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
         listed.ranges = ranges.iter().map(|it| range(it.from, it.to)).collect();
         listed.gaps = ranges.windows(2).map(|pair| range(pair[0].to, pair[1].from)).collect();
-        listed.unverified_restarts = super::report::restarts(&restarts);
+        (listed.unverified_restarts, listed.warnings) = (caveats.restarts(), caveats.warnings());
         listed.checked =
             Some(ArchiveCheck { at: show_time(now), from, contents, verification: verification(verified) });
         Ok(damage)

@@ -52,7 +52,11 @@ pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBack
             let status = status.as_ref().filter(|it| {
                 it.state.config.archive == view.backup.archive && it.state.progress.snapshot > 0
             })?;
-            Some(status.exposed_since().map_or(Duration::ZERO, |since| node.now().since(since)))
+            let now = node.now();
+            match status.exposed_by_clock(now) {
+                Some(since) => (!status.is_ahead_of(now)).then(|| now.since(since)),
+                None => Some(Duration::ZERO),
+            }
         };
         let rpo =
             partitions.iter().try_fold(Duration::ZERO, |worst, status| Some(worst.max(rpo_of(status)?)));

@@ -6,6 +6,7 @@
 
 mod archiver;
 mod blocking;
+mod caveats;
 mod coordinator;
 mod diff;
 mod disks;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use api::{BackupProgress, BackupVerification, HubBackupStatus, RestoreState, Warning};
 use archive::objects::Verification;
-use archive::restarts::Restart;
 use archive::{Cut, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{RestoreJob, RestoreStage, Transferred};
@@ -44,11 +43,11 @@ pub fn cut(hub: &str, url: &str, archive: &str, cut: &Cut) -> api::RestorePoint 
 /// A cut that was found in a store.
 pub fn point(point: &RestorePoint) -> api::RestorePoint {
     let cut = cut(&point.descriptor.hub.name, &point.url, &point.archive.id, &point.cut);
-    api::RestorePoint { unverified_restarts: restarts(&point.restarts), ..cut }
-}
-
-pub(super) fn restarts(all: &[Restart]) -> Vec<api::TimeRange> {
-    all.iter().map(|it| api::TimeRange { from: show_time(it.from), to: show_time(it.to) }).collect()
+    api::RestorePoint {
+        unverified_restarts: point.caveats.restarts(),
+        warnings: point.caveats.warnings(),
+        ..cut
+    }
 }
 
 /// Extrapolates the remaining time from the average rate.

@@ -39,8 +39,8 @@ pub struct RestorePoint {
     pub descriptor: Descriptor,
     /// The position in each partition.
     pub cut: Cut,
-    /// The intervals whose writes it may lack.
-    pub restarts: Vec<archive::restarts::Restart>,
+    /// Why it may differ from what clients saw at its time.
+    pub(super) caveats: super::caveats::Caveats,
 }
 
 /// A place for one staged table file, which is removed on drop.

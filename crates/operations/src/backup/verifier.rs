@@ -72,6 +72,7 @@ impl BackupService {
                 retention::unpin(&archive, "probe").await?;
                 let keep = self.node.config().faults.retention_time(DAY * hub.backup.keep_days);
                 let deleted = retention::prune(&archive, keep, self.now()).await?;
+                archive::skews::prune(&archive).await?;
                 archive::restarts::prune(&archive).await.map(|()| deleted)
             };
             match Box::pin(prune).await {

@@ -153,7 +153,7 @@ impl Standby {
         for tail in &mut self.tails {
             let meta = tail.table.view(view::meta)?;
             cut.indexes.push(tail.index());
-            cut.through.push(tail.through.max(meta.at).into());
+            cut.through.push(tail.complete_through(meta.at).into());
             if meta.epoch.lease.0 >= cut.adopted.lease {
                 (cut.adopted.lease, cut.adopted.app) = (meta.epoch.lease.0.saturating_add(1), meta.app);
             }
@@ -239,7 +239,7 @@ impl Standby {
         let is_polled = |tail: &Tail| polls_all || tail.is_behind(owner);
         let before = Vec::from_iter(self.tails.iter().map(Tail::index));
         let outcome = self.replay(upstream, (is_final, now), &is_polled).await;
-        self.tails.iter_mut().for_each(|tail| tail.confirm(owner));
+        self.tails.iter_mut().zip(&before).for_each(|(tail, before)| tail.confirm(owner, *before, now));
         if self.checkpoint.1 == 0 && has_passed(self.checkpoint.0, now, CHECKPOINT_EVERY) {
             self.checkpoint = (now, self.tails.len());
         }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use engine::id::LogId;
 use engine::partition::command::Entry;
 use engine::partition::maintenance::EntryHeader;
+use engine::partition::view;
 use engine::time::Timestamp;
 use prost::Message;
 
@@ -34,7 +35,9 @@ pub(super) struct Tail {
     pub(super) is_refused: bool,
     /// The last segment that was admitted since the table was opened.
     pub(super) newest: Option<Stamp>,
-    pub(super) through: Timestamp,
+    through: Timestamp,
+    /// Whether the last entry arrived before its own time, which then tells nothing about the writes that it follows.
+    is_ahead: bool,
 }
 
 impl Tail {
@@ -50,6 +53,7 @@ impl Tail {
             is_refused: false,
             newest: None,
             through: Timestamp::ZERO,
+            is_ahead: false,
         };
         wal.iter().filter(|it| it.partition == partition).for_each(|chunk| tail.receive(chunk));
         tail
@@ -84,7 +88,16 @@ impl Tail {
         }
         self.is_at_end = false;
         let stamp = Stamp::of(first, &segment);
-        Ok(Some((Chunk { partition, first, entries: segment.entries, through: self.through.into() }, stamp)))
+        Ok(Some((
+            Chunk {
+                partition,
+                first,
+                entries: segment.entries,
+                is_ahead: self.is_ahead,
+                through: self.through.into(),
+            },
+            stamp,
+        )))
     }
 
     /// Queues the entries that it does not have yet.
@@ -94,6 +107,7 @@ impl Tail {
             let new = (chunk.first..).zip(&chunk.entries).filter(|(index, _)| *index >= next);
             self.pending.extend(new.map(|(_, entry)| entry.clone()));
             self.through = self.through.max(chunk.through.into());
+            self.is_ahead = chunk.is_ahead;
         }
     }
 
@@ -127,9 +141,16 @@ impl Tail {
         owner.indexes.get(at).max(owner.archived.get(at)).is_some_and(|index| *index > self.index())
     }
 
-    /// Advances the time through which the table is known to be complete.
-    pub(super) fn confirm(&mut self, owner: &Heartbeat) {
+    /// Advances the time through which the table is known to be complete. It was at index `before` until `now`.
+    pub(super) fn confirm(&mut self, owner: &Heartbeat, before: u64, now: Timestamp) {
         self.through = self.through.max(owner.confirms(self.partition as usize, self.index()));
+        let is_ahead = self.table.view(view::meta).is_ok_and(|meta| meta.at > now);
+        self.is_ahead = is_ahead || (self.is_ahead && self.index() == before);
+    }
+
+    /// That time, given the one of its last entry.
+    pub(super) fn complete_through(&self, last_entry: Timestamp) -> Timestamp {
+        if self.is_ahead { self.through } else { self.through.max(last_entry) }
     }
 
     pub(super) fn checkpoint(&mut self) -> Result<(), Error> {
@@ -146,6 +167,7 @@ impl Tail {
             partition: self.partition,
             first: self.index() + 1 - self.unsaved.len() as u64,
             entries: self.unsaved.iter().chain(&self.pending).cloned().collect(),
+            is_ahead: self.is_ahead,
             through: self.through.into(),
         }
     }

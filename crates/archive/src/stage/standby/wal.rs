@@ -52,6 +52,9 @@ pub(super) struct Chunk {
     /// The partition had every write up to this time when the chunk was written.
     #[prost(message, required, tag = "4")]
     pub(super) through: Moment,
+    /// Whether log time was ahead of the clock.
+    #[prost(bool, tag = "5")]
+    pub(super) is_ahead: bool,
 }
 
 #[derive(Debug)]

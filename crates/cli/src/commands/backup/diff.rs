@@ -93,6 +93,7 @@ impl Diff {
                 }
             }
         }
+        diff.point.warnings.iter().for_each(|it| global.hint(&cell::plain(it)));
         print_report(&text, &diff.json, global).map(|()| Exit::Done)
     }
 }

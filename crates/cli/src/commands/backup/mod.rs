@@ -136,9 +136,7 @@ async fn show_point(
             "verified: checksums, state digests and message cursors match; instances: {instances}"
         ));
     }
-    if let Some(warning) = api::restart_warning(&point.unverified_restarts) {
-        global.hint(&cell::plain(&warning));
-    }
+    point.warnings.iter().for_each(|it| global.hint(&cell::plain(it)));
     Ok(Exit::Done)
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct Replay {
     /// Also resubmit commands whose original the hub already contains
     #[arg(long)]
     again: bool,
-    /// After a takeover, attest that no node of the former cluster was restored from a copy or snapshot
+    /// Attest that no node was restored from a copy or snapshot within the window
     #[arg(long)]
     attest_latest_disk: bool,
     #[command(flatten)]

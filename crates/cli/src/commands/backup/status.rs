@@ -134,7 +134,7 @@ pub(super) async fn list(
         if let Some(checked) = archive.checked.as_ref().filter(|_| super::is_table(global)) {
             global.hint(&cell::plain(&format!("{}: {}", archive.archive, checked.summary())));
         }
-        if let Some(warning) = api::restart_warning(&archive.unverified_restarts) {
+        for warning in &archive.warnings {
             global.hint(&cell::plain(&format!("{}: {warning}", archive.archive)));
         }
         archive.problem.iter().for_each(|problem| hint_problem(&archive.archive, problem, global));

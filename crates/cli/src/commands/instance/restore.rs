@@ -111,6 +111,7 @@ impl Restore {
             result = send(&request, global).await?;
         }
         output::show(&result, fields, global)?;
+        result.warnings.iter().for_each(|it| global.hint(&cell::plain(it)));
         if !result.children.is_empty() {
             global.hint(&format!(
                 "sub-orchestrations are not included; restore purged ones with --at {0}, or preview all later purges: \

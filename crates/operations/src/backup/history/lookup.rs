@@ -9,6 +9,7 @@ use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join_all};
 use procedures::OperationError;
 
+use crate::backup::caveats::Caveats;
 use crate::backup::{BackupService, Location, RestorePoint, Selector};
 
 /// What one location knows about a hub.
@@ -204,9 +205,8 @@ impl HubHistory {
     ) -> Result<RestorePoint, Error> {
         let (archive, descriptor) = opened.clone();
         let cut = Timeline::load(&archive).await?.cut(at).await?;
-        let mut restarts = archive::restarts::load(&archive).await?;
-        restarts.retain(|it| at.is_none_or(|at| it.from < at));
-        Ok(RestorePoint { url: self.url.clone(), archive, descriptor, cut, restarts })
+        let caveats = Caveats::load(&archive).await?.at(cut.at, at.is_none());
+        Ok(RestorePoint { url: self.url.clone(), archive, descriptor, cut, caveats })
     }
 
     fn explain(&self, at: Option<Timestamp>, ranges: &[RestoreRange]) -> String {

@@ -185,8 +185,8 @@ impl Host for NodeHost<'_> {
         let indexes = reported().map(|it| it.last_command).collect();
         let archived = reported().map(|it| it.state.progress.upto).collect();
         let before = |since: Timestamp| since.minus(Duration::from_millis(1)).min(at);
-        let archived_through =
-            reported().map(|it| it.exposed_since().map_or(Timestamp::ZERO, before).into()).collect();
+        let exposed = reported().map(|it| it.exposed_by_clock(at).filter(|_| !it.is_ahead_of(self.now())));
+        let archived_through = exposed.map(|it| it.map_or(Timestamp::ZERO, before).into()).collect();
         Ok(HubState {
             freezes: partitions.into_iter().flat_map(|it| it.state.freezes).collect(),
             heartbeat: Heartbeat {

@@ -20,6 +20,7 @@ use runtime::observe::codes;
 use super::stager::{Task, best_cut};
 use super::{Link, observed, refused, report, unfenced, with_remedy};
 use crate::admin::check_lock;
+use crate::backup::caveats::Caveats;
 use crate::backup::report::millis;
 use crate::backup::{BackupService, Location, require_cluster_version};
 
@@ -449,6 +450,7 @@ impl BackupService {
         } else {
             warnings.push("The standby has no current copy, and must first download the backup.".to_owned());
             let cut = Timeline::load(&archive).await?.cut(None).await?;
+            warnings.extend(Caveats::load(&archive).await?.at(cut.at, true).clock_warnings());
             let (indexes, through) =
                 (cut.points.iter().map(|it| it.index).collect(), vec![cut.at.into(); cut.points.len()]);
             StandbyCut { indexes, through, ..StandbyCut::default() }

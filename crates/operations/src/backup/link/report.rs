@@ -246,7 +246,10 @@ impl BackupService {
         let is_replaced =
             through.is_some() && (indexes.is_empty() || written.is_some_and(|it| *it != record.archive));
         let owner = owner.filter(|it| it.archive == record.archive && !indexes.is_empty());
-        if let Some(owner) = owner.as_ref().filter(|_| seen.is_none_or(|at| now.since(at) <= OVERDUE)) {
+        if let Some(owner) = owner
+            .as_ref()
+            .filter(|it| Timestamp::from(it.at) <= now && seen.is_some_and(|at| now.since(at) <= OVERDUE))
+        {
             through =
                 through.max(indexes.iter().enumerate().map(|(at, index)| owner.confirms(at, *index)).min());
         }

@@ -134,6 +134,8 @@ struct Tables {
     /// The last descriptor and the last heartbeat in the store, each with the time at which it was read.
     descriptor: (Descriptor, Timestamp),
     heartbeat: (Heartbeat, Timestamp),
+    /// How far that heartbeat's clock may be ahead of this node's.
+    ahead: Duration,
     /// The files that were kept when all others were last removed.
     kept: Vec<String>,
 }
@@ -271,7 +273,13 @@ impl BackupService {
     fn open_tables(&self, stager: &Stager, call: &Call) -> Tables {
         let mut standby = Standby::new(Arc::clone(&self.node.platform().disk), self.wal_path(call));
         stager.publish(call, self.inspect_tables(&mut standby, false));
-        Tables { standby, descriptor: Default::default(), heartbeat: Default::default(), kept: Vec::new() }
+        Tables {
+            standby,
+            descriptor: Default::default(),
+            heartbeat: Default::default(),
+            ahead: Duration::ZERO,
+            kept: Vec::new(),
+        }
     }
 
     fn inspect_tables(&self, standby: &mut Standby, is_final: bool) -> Report {
@@ -332,9 +340,16 @@ impl BackupService {
         let (age, read_at) = (now.since(tables.heartbeat.0.at.into()), tables.heartbeat.1);
         if (HEARTBEAT_DUE..HEARTBEAT_DUE * 3).contains(&age) || has_passed(read_at, now, HEARTBEAT_DUE) {
             let read = LinkStore::new(bucket.clone(), &call.hub).heartbeat(&call.owner).await?;
-            tables.heartbeat = (read.unwrap_or_default(), now);
+            let read = read.unwrap_or_default();
+            if read.at != tables.heartbeat.0.at {
+                // Of a heartbeat from the future, it is only known that the last read did not find it.
+                let at = Timestamp::from(read.at);
+                tables.ahead = if at > self.now() { at.since(read_at) } else { Duration::ZERO };
+            }
+            tables.heartbeat = (read, now);
         }
-        let heartbeat = Some(tables.heartbeat.0.clone()).filter(|it| it.archive == call.archive);
+        let heartbeat =
+            Some(tables.heartbeat.0.earlier_by(tables.ahead)).filter(|it| it.archive == call.archive);
         let set = self.table_set(call, tables.descriptor.0.clone());
         Ok(Upstream { archive: archive_of(&set, bucket), set, heartbeat: heartbeat.unwrap_or_default() })
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::Omission;
 use archive::history::{Cause, Histories, Record};
-use archive::restarts::{self, Restart};
+use archive::restarts::Restart;
 use archive::stage::salvage::{LOG_END, LogScan};
 use archive::stage::{Entries, Meter};
 use archive::{Archive, Bucket, Error, Timeline, link, show_time};
@@ -24,6 +24,7 @@ use futures_util::future::LocalBoxFuture;
 use procedures::OperationError;
 
 use super::ancestry::{Ancestry, Bound, Span};
+use crate::backup::caveats::Caveats;
 use crate::backup::{BackupService, manage};
 
 /// How long a running hub has to upload its pending entries.
@@ -55,10 +56,20 @@ pub(in crate::backup) struct Coverage {
     pub(super) through: Timestamp,
     /// The archives of restored hubs that were replaced before their first thaw.
     pub(super) unused: Vec<String>,
-    /// The archives of former owners that restarted before their fence, each with a time before that restart.
-    pub(super) restarted: Vec<(String, Timestamp)>,
-    /// This cluster's own restarts within the spans. What a rollback erased then, no restore has rolled back.
-    pub(super) own_restarts: Vec<Restart>,
+    /// The archives that an older disk may have continued within their span.
+    pub(super) restarted: Vec<Restarted>,
+    /// The periods in which the archives' times differ from the clock.
+    pub(super) clock_warnings: Vec<String>,
+}
+
+/// An archive that an older disk may have continued.
+#[derive(Debug)]
+pub(super) struct Restarted {
+    pub(super) archive: String,
+    /// A time before that.
+    pub(super) exact_through: Timestamp,
+    /// The first restart after that time that its leaders have recorded.
+    pub(super) recorded: Option<Restart>,
 }
 
 /// The archives of one hub.
@@ -254,13 +265,13 @@ impl HubLog<'_> {
                 }
             };
             coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
-            let (restarts, is_handed_over) =
-                (restarts::load(&archive).await?, self.is_handed_over(&span.archive));
+            let caveats = Caveats::load(&archive).await?;
+            coverage.clock_warnings.extend(caveats.clock_warnings());
             let reader = SpanReader {
                 archive: archive.clone(),
                 span: span.clone(),
-                restarts: restarts.clone(),
-                is_handed_over,
+                restarts: caveats.restarts.clone(),
+                is_handed_over: self.is_handed_over(&span.archive),
                 until,
                 expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current),
                 scratch: self.service.scratch(),
@@ -271,11 +282,11 @@ impl HubLog<'_> {
                 self.service.stores.staging(&archive, work).await?;
             visitor = returned;
             coverage.unknown.extend(gaps.into_iter().map(|problem| Omission { problem, remedy: None }));
-            match before_restart.into_iter().min() {
-                Some(at) if is_handed_over => coverage.restarted.push((span.archive.clone(), at)),
-                Some(at) => coverage.own_restarts.extend(restarts.into_iter().filter(|it| it.from >= at)),
-                None => {}
-            }
+            coverage.restarted.extend(before_restart.into_iter().min().map(|at| Restarted {
+                archive: span.archive.clone(),
+                exact_through: at,
+                recorded: caveats.restarts.into_iter().find(|it| it.to > at),
+            }));
             if !freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it))) {
                 let is_covered = is_flushed || until.is_some_and(|until| until <= coverage.through);
                 coverage

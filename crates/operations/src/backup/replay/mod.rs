@@ -24,7 +24,7 @@ use node::catalog::access::audit_event;
 use procedures::OperationError;
 
 use self::ancestry::{Bound, Span, reach};
-use self::log::{Coverage, HubLog};
+use self::log::{Coverage, HubLog, Restarted};
 pub(super) use self::log::{Logged, Visitor};
 pub(crate) use self::scan::instance_or_entity;
 use self::scan::{Found, Scan, Tally};
@@ -82,7 +82,7 @@ impl BackupService {
             let Scan { mut found, mut spool, mut receipt, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
             (receipt.archived_through, receipt.unknown) = (show_time(coverage.through), coverage.unknown);
-            receipt.warnings.extend(api::restart_warning(&super::report::restarts(&coverage.own_restarts)));
+            receipt.warnings.extend(coverage.clock_warnings);
             found.sort_by_key(|it| it.at);
             if !options.again
                 && let Err(why) = Box::pin(self.mark_repeats(own, &target, &mut found, options)).await
@@ -213,11 +213,14 @@ impl BackupService {
         &self,
         request: &Replay,
         window: &[Span],
-        mut restarted: Vec<(String, Timestamp)>,
+        mut restarted: Vec<Restarted>,
         receipt: &mut ReplayReceipt,
     ) -> Result<(), OperationError> {
         for transfer in self.transfers(&request.selector.hub).await? {
-            restarted.retain(|it| it.0 != transfer.archive);
+            // Its receipt accounts for the restarts after its cut.
+            let cut = transfer.cut.complete_through();
+            restarted
+                .retain(|it| it.archive != transfer.archive || it.recorded.is_some_and(|it| it.to <= cut));
             if window.iter().any(|it| it.archive == transfer.archive)
                 && request.until.is_none_or(|until| until > transfer.cut.complete_through())
             {
@@ -230,7 +233,9 @@ impl BackupService {
         } else {
             ""
         };
-        for (archive, at) in restarted.into_iter().filter(|_| !request.options.attest_latest_disk) {
+        for Restarted { archive, exact_through: at, .. } in
+            restarted.into_iter().filter(|_| !request.options.attest_latest_disk)
+        {
             let problem = format!(
                 "archive {archive} is exact through {}. Its cluster restarted or changed leaders later, and an older \
                  disk would lack requests{advice}",

@@ -92,7 +92,7 @@ impl BackupService {
             warnings.extend(Box::pin(JobHost::new(&self.stores).check_replaceable(old, &layout)).await?);
         }
         warnings.extend(point.cut.unconfirmed.as_ref().map(|it| it.explain(name)));
-        warnings.extend(api::restart_warning(&crate::backup::report::restarts(&point.restarts)));
+        warnings.extend(point.caveats.warnings());
         let lineage = next_lineage(name, source, &layout, &backups);
         let inherited = replaced.map(|old| &old.backup).filter(|config| config.generation > 0);
         let job = RestoreJob {

@@ -1,5 +1,6 @@
 //! Backup and restore through the CLI, against real nodes and local object stores.
 
+mod clocks;
 mod clustered;
 mod copies;
 mod damage;

@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 
+use super::clocks::{set_clock, start_at};
 use super::copies::copy;
 use super::*;
-use crate::program::given;
 
 fn restarts(report: &Value) -> Vec<std::ops::Range<Timestamp>> {
     let time = |it: &Value| it.as_str().expect("a text").parse().expect("a time");
@@ -49,31 +49,22 @@ fn lists_plans_and_replays_name_the_interval_that_an_older_disk_has_erased() {
     assert!(!warns(&format!("{earlier} --dry-run")));
     run(&old, &format!("{earlier} --yes"));
     run(&old, "hub thaw orders --yes");
-    assert!(warns("backup replay orders --yes"));
+    refused(&old, "backup replay orders --yes", "is exact through");
 }
 
 /// A machine that is resumed from a snapshot has a clock that lags until it is set.
 #[test]
 fn an_old_owner_whose_clock_lags_or_has_jumped_needs_an_attestation() {
-    for (offset, later, is_complete) in [("+0", "+0", true), ("-60", "-60", false), ("-60", "+0", false)] {
+    for (offset, later, is_complete) in [("+0", "+0", true), ("-10", "-10", false), ("-10", "+0", false)] {
         let (scratch, bucket) = (Scratch::new(), Bucket::start());
-        let clock = scratch.join("clock");
-        replace_file(&clock, offset);
-        let faked = settings([
-            ("LD_PRELOAD", given("OUTLAST_FAKETIME").display().to_string()),
-            ("FAKETIME_TIMESTAMP_FILE", clock.display().to_string()),
-            ("FAKETIME_NO_CACHE", "1".to_owned()),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-        ]);
-        let (east, west) =
-            (start_on(&bucket, &scratch, "east", faked), start_on(&bucket, &scratch, "west", &[]));
+        let (east, west) = (start_at(&bucket, &scratch, offset), start_on(&bucket, &scratch, "west", &[]));
         back_up(&east, 1, "s3://bucket");
         let archive = own_archive(&east);
         run(&west, "link create orders --from s3://bucket");
         west.poll_json(&words("link status orders"), |it| it["complete_through"].is_string());
         east.signal("STOP");
         run(&west, "link failover orders --yes");
-        replace_file(&clock, later);
+        set_clock(&scratch, later);
         east.signal("CONT");
 
         let receipt = west.poll_json(&words("link receipt orders"), |it| it["lost"] == 0);

@@ -1,0 +1,73 @@
+//! Why intact restore points may differ from what clients saw at their time.
+
+use api::TimeRange;
+use archive::restarts::{self, Restart};
+use archive::skews::{self, Skew};
+use archive::{Archive, Error, show_time};
+use engine::time::Timestamp;
+use futures_util::future::try_join;
+
+/// What an archive's leaders have recorded about their disks and clocks.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Caveats {
+    pub(super) restarts: Vec<Restart>,
+    skews: Vec<Skew>,
+}
+
+impl Caveats {
+    /// Call it after reading the restore points.
+    pub(super) async fn load(archive: &Archive) -> Result<Self, Error> {
+        let (restarts, skews) = try_join(restarts::load(archive), skews::load(archive)).await?;
+        Ok(Self { restarts, skews })
+    }
+
+    /// Those of the restore point at a time. The latest one may also hold later entries.
+    pub(super) fn at(mut self, at: Timestamp, is_latest: bool) -> Self {
+        self.restarts.retain(|it| is_latest || it.from < at);
+        self.skews.retain(|it| (is_latest || it.start() <= at) && at <= it.end());
+        self
+    }
+
+    pub(super) fn restarts(&self) -> Vec<TimeRange> {
+        self.restarts.iter().map(|it| TimeRange { from: show_time(it.from), to: show_time(it.to) }).collect()
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        self.restart_warning().into_iter().chain(self.clock_warnings()).collect()
+    }
+
+    pub(super) fn clock_warnings(&self) -> Vec<String> {
+        self.skews.iter().copied().map(skew_warning).collect()
+    }
+
+    fn restart_warning(&self) -> Option<String> {
+        let mut earlier = self.restarts();
+        let TimeRange { from, to } = earlier.pop()?;
+        let others = match &earlier[..] {
+            [] => String::new(),
+            [only] => format!(" The same holds from {} to {}.", only.from, only.to),
+            [first, ..] => {
+                format!(" The same holds for {} earlier restarts since {}.", earlier.len(), first.from)
+            }
+        };
+        Some(format!(
+            "The cluster continued without evidence of its latest disks. After a reboot or a clock change, nothing is \
+             missing. If it was restored from a copy or snapshot, the backup may lack writes acknowledged from {from} \
+             to {to}.{others}"
+        ))
+    }
+}
+
+fn skew_warning(skew: Skew) -> String {
+    let (side, effect) = match skew.log < skew.clock {
+        true => ("behind", "hold writes from that much later"),
+        false => ("ahead of", "lack the writes of that many seconds before it"),
+    };
+    format!(
+        "After a clock change, the backup's times are up to {}s {side} the clock, from {} until at most {}. A restore \
+         point in that period may {effect}.",
+        skew.size().as_secs() + 1,
+        show_time(skew.start()),
+        show_time(skew.end())
+    )
+}
