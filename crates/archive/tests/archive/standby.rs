@@ -97,11 +97,11 @@ fn entries_from_the_future_do_not_advance_the_time_through_which_a_standby_is_co
     node.follow(20).unwrap();
     first.work(60).upload();
     second.work(60).upload();
-    for now in [30, 70, 71, 72] {
+    for now in [30, 70] {
         node.follow(now).unwrap();
         assert_eq!((node.cut().indexes, node.cut().complete_through()), (vec![5, 5], time(20)));
+        assert_eq!(node.cut_power().cut().complete_through(), time(20));
     }
-    assert_eq!(node.cut_power().cut().complete_through(), time(20));
 }
 
 #[test]

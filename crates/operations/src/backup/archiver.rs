@@ -35,6 +35,7 @@ use super::{BackupService, off_runtime};
 
 /// The longest upload interval of a linked hub, which bounds its standby's lag.
 const LINKED_INTERVAL: Duration = Duration::from_secs(1);
+const CLOCK_CHECK_WAIT: Duration = Duration::from_secs(1);
 const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
 
 pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
@@ -47,7 +48,7 @@ pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
                 partition,
                 answered: watch::Sender::default(),
                 disk_check: watch::Sender::default(),
-                skew: watch::Sender::default(),
+                skews: watch::Sender::default(),
             },
         );
         Some(move || leader.clone().run(signals.clone()))
@@ -65,8 +66,14 @@ struct Leader {
     answered: watch::Sender<Vec<NodeId>>,
     /// The last one in this leadership and configuration.
     disk_check: watch::Sender<Option<DiskCheck>>,
-    /// The last one that they have recorded.
-    skew: watch::Sender<Option<Skew>>,
+    skews: watch::Sender<Skews>,
+}
+
+/// The differences between log time and the clock that a leader has seen, also while its store was down.
+#[derive(Default)]
+struct Skews {
+    last: Option<Skew>,
+    unrecorded: Vec<Skew>,
 }
 
 impl Leader {
@@ -103,21 +110,19 @@ impl Leader {
         oldest.into_iter().chain(status.exposed_by_clock(now)).min()
     }
 
-    /// Records a difference between log time and the clock, unless it is what remains of the last one.
-    async fn check_clock(&self, archive: &Archive, local: &MaintenanceStatus) -> Result<(), OperationError> {
-        let (before, known) = (self.service.now(), *self.skew.borrow());
+    /// Notes a difference between log time and the clock, unless it is what remains of the last one.
+    async fn check_clock(&self, local: &MaintenanceStatus) -> Result<(), Unavailable> {
+        let before = self.service.now();
         let new = |log: Moment| {
-            Skew::between(before, log.into(), self.service.now())
-                .filter(|it| known.is_none_or(|known| !known.explains(*it)))
+            let skew = Skew::between(before, log.into(), self.service.now());
+            skew.filter(|it| self.skews.borrow().last.is_none_or(|last| !last.explains(*it)))
         };
-        if new(local.now).is_none() {
-            return Ok(());
-        }
-        // A status has the time of the partition's last step, which the first read renews.
-        self.read(self.partition).await?;
-        if let Some(skew) = new(self.read(self.partition).await?.now) {
-            skew.record(archive).await?;
-            self.skew.send_replace(Some(skew));
+        if new(local.now).is_some() {
+            // A status has the time of the partition's last step, which the first read renews.
+            self.read(self.partition).await?;
+            if let Some(skew) = new(self.read(self.partition).await?.now) {
+                self.skews.send_modify(|it| it.unrecorded.push(*it.last.insert(skew)));
+            }
         }
         Ok(())
     }
@@ -141,6 +146,7 @@ impl Leader {
                     }
                 }
                 feed.report(node, &self.hub, problem).await;
+                drop(tokio::time::timeout(CLOCK_CHECK_WAIT, Box::pin(self.check_clock(&status))).await);
             }
             tokio::time::sleep(config.interval.min(Duration::from_secs(1))).await;
         }
@@ -148,7 +154,7 @@ impl Leader {
 
     async fn upload(&self, generation: u64, mut signals: watch::Receiver<Signals>) {
         self.disk_check.send_replace(None);
-        self.skew.send_replace(None);
+        self.skews.send_modify(|it| it.last = None);
         let mut interval = self.service.node.config().backup.interval;
         // A link shortens the pause between uploads, but not that between checks of the archive.
         let mut uploader = Uploader::new(self, (self.partition, generation), interval, writer::SEGMENT_BYTES);
@@ -289,12 +295,16 @@ impl Host for Leader {
         archive: &Archive,
         status: &MaintenanceStatus,
     ) -> Result<(), OperationError> {
-        let archived = status.state.progress.at.into();
         let (partition, last) = ((self.hub.id(), self.partition), *self.disk_check.borrow());
-        let check =
-            Box::pin(DiskCheck::run(&self.service.node, partition, (archive, archived), last)).await?;
+        let check = Box::pin(DiskCheck::run(&self.service.node, partition, (archive, status), last)).await?;
         self.disk_check.send_replace(Some(check));
-        Box::pin(self.check_clock(archive, status)).await
+        Box::pin(self.check_clock(status)).await?;
+        let unrecorded = self.skews.borrow().unrecorded.clone();
+        for skew in unrecorded {
+            skew.record(archive).await?;
+            self.skews.send_modify(|it| it.unrecorded.retain(|other| *other != skew));
+        }
+        Ok(())
     }
 
     fn hub_created(&self) -> Option<Timestamp> {

@@ -24,7 +24,7 @@ impl Caveats {
     /// Those of the restore point at a time. The latest one may also hold later entries.
     pub(super) fn at(mut self, at: Timestamp, is_latest: bool) -> Self {
         self.restarts.retain(|it| is_latest || it.from < at);
-        self.skews.retain(|it| (is_latest || it.start() <= at) && at <= it.end());
+        self.skews.retain(|it| at <= it.end());
         self
     }
 
@@ -65,7 +65,7 @@ fn skew_warning(skew: Skew) -> String {
     };
     format!(
         "After a clock change, the backup's times are up to {}s {side} the clock, from {} until at most {}. A restore \
-         point in that period may {effect}.",
+         point in that period may {effect}. Earlier times are by the clock as it was before the change.",
         skew.size().as_secs() + 1,
         show_time(skew.start()),
         show_time(skew.end())

@@ -8,6 +8,7 @@ use engine::id::{HubId, NodeId, PartitionId};
 use engine::time::Timestamp;
 use futures_util::future::join_all;
 use node::Node;
+use partition::maintenance::MaintenanceStatus;
 use peers::node_calls::{NodeCall, Service};
 
 const CALL: NodeCall<(), DiskEvidence> = NodeCall::protobuf(Service::DiskSince);
@@ -60,21 +61,27 @@ pub(super) struct DiskCheck {
 }
 
 impl DiskCheck {
-    /// `archived` is the time of the partition's last archived entry. It sends no request while `last` still holds.
+    /// It sends no request while `last` still holds.
     pub(super) async fn run(
         node: &Node,
         partition: (HubId, PartitionId),
-        (archive, archived): (&Archive, Timestamp),
+        (archive, status): (&Archive, &MaintenanceStatus),
         last: Option<Self>,
     ) -> Result<Self, Error> {
         let check = Self { at: node.now(), own: own_evidence(node) };
         // A machine that is resumed from a snapshot keeps its leadership.
         if last.is_none_or(|it| it.own != check.own) {
-            let disks = match archive.bucket.cluster_version {
-                CALL_SINCE.. => ask_majority(node, partition).await,
-                _ => ask_replicas(node, partition).await,
+            let checked = last.map(|it| it.at);
+            let (disks, checked) = if status.is_ahead_of(check.at) {
+                // The disks' times cannot be compared with the archive's, so they prove nothing.
+                (vec![Some(DiskEvidence { since: status.now, before_jump: None })], Some(Timestamp::ZERO))
+            } else if archive.bucket.cluster_version >= CALL_SINCE {
+                (ask_majority(node, partition).await, checked)
+            } else {
+                (ask_replicas(node, partition).await, checked)
             };
-            restarts::record((archive, partition.1.0), archived, last.map(|it| it.at), &disks).await?;
+            restarts::record((archive, partition.1.0), status.state.progress.at.into(), checked, &disks)
+                .await?;
         }
         Ok(check)
     }

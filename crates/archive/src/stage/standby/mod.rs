@@ -239,7 +239,14 @@ impl Standby {
         let is_polled = |tail: &Tail| polls_all || tail.is_behind(owner);
         let before = Vec::from_iter(self.tails.iter().map(Tail::index));
         let outcome = self.replay(upstream, (is_final, now), &is_polled).await;
-        self.tails.iter_mut().zip(&before).for_each(|(tail, before)| tail.confirm(owner, *before, now));
+        let mut must_save = false;
+        for (tail, before) in self.tails.iter_mut().zip(&before) {
+            must_save |= tail.confirm(owner, *before, now);
+        }
+        if must_save {
+            self.checkpoint = (now, self.tails.len());
+            self.save(self.tails.len())?;
+        }
         if self.checkpoint.1 == 0 && has_passed(self.checkpoint.0, now, CHECKPOINT_EVERY) {
             self.checkpoint = (now, self.tails.len());
         }

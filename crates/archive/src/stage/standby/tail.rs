@@ -15,7 +15,7 @@ use crate::link::Heartbeat;
 use crate::listing::Listing;
 use crate::objects::{LogEntry, Segment};
 use crate::stage::StagedTable;
-use crate::{Archive, Error};
+use crate::{Archive, Error, skews};
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -142,10 +142,15 @@ impl Tail {
     }
 
     /// Advances the time through which the table is known to be complete. It was at index `before` until `now`.
-    pub(super) fn confirm(&mut self, owner: &Heartbeat, before: u64, now: Timestamp) {
-        self.through = self.through.max(owner.confirms(self.partition as usize, self.index()));
-        let is_ahead = self.table.view(view::meta).is_ok_and(|meta| meta.at > now);
-        self.is_ahead = is_ahead || (self.is_ahead && self.index() == before);
+    ///
+    /// Returns whether the WAL must record that log time is ahead.
+    pub(super) fn confirm(&mut self, owner: &Heartbeat, before: u64, now: Timestamp) -> bool {
+        let (last, was_ahead) =
+            (self.table.view(view::meta).map_or(Timestamp::ZERO, |it| it.at), self.is_ahead);
+        self.is_ahead =
+            owner.is_log_ahead || last.since(now) > skews::TOLERANCE || (was_ahead && self.index() == before);
+        self.through = self.complete_through(last).max(owner.confirms(self.partition as usize, self.index()));
+        self.is_ahead && !was_ahead
     }
 
     /// That time, given the one of its last entry.

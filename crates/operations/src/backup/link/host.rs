@@ -187,6 +187,7 @@ impl Host for NodeHost<'_> {
         let before = |since: Timestamp| since.minus(Duration::from_millis(1)).min(at);
         let exposed = reported().map(|it| it.exposed_by_clock(at).filter(|_| !it.is_ahead_of(self.now())));
         let archived_through = exposed.map(|it| it.map_or(Timestamp::ZERO, before).into()).collect();
+        let is_log_ahead = reported().any(|it| it.is_ahead_of(self.now()));
         Ok(HubState {
             freezes: partitions.into_iter().flat_map(|it| it.state.freezes).collect(),
             heartbeat: Heartbeat {
@@ -195,6 +196,7 @@ impl Host for NodeHost<'_> {
                 indexes,
                 archived,
                 archived_through,
+                is_log_ahead,
                 disk_since: Some(self.service.node.continuity().since),
                 ..Heartbeat::default()
             },

@@ -451,6 +451,12 @@ impl BackupService {
             warnings.push("The standby has no current copy, and must first download the backup.".to_owned());
             let cut = Timeline::load(&archive).await?.cut(None).await?;
             warnings.extend(Caveats::load(&archive).await?.at(cut.at, true).clock_warnings());
+            if cut.at > self.now() {
+                warnings.push(
+                    "The owner's clock was ahead, so writes before the time shown may be lost too."
+                        .to_owned(),
+                );
+            }
             let (indexes, through) =
                 (cut.points.iter().map(|it| it.index).collect(), vec![cut.at.into(); cut.points.len()]);
             StandbyCut { indexes, through, ..StandbyCut::default() }

@@ -58,8 +58,8 @@ pub(in crate::backup) struct Coverage {
     pub(super) unused: Vec<String>,
     /// The archives that an older disk may have continued within their span.
     pub(super) restarted: Vec<Restarted>,
-    /// The periods in which the archives' times differ from the clock.
-    pub(super) clock_warnings: Vec<String>,
+    /// Those of each archive.
+    pub(super) caveats: Vec<Caveats>,
 }
 
 /// An archive that an older disk may have continued.
@@ -266,7 +266,7 @@ impl HubLog<'_> {
             };
             coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
             let caveats = Caveats::load(&archive).await?;
-            coverage.clock_warnings.extend(caveats.clock_warnings());
+            coverage.caveats.push(caveats.clone());
             let reader = SpanReader {
                 archive: archive.clone(),
                 span: span.clone(),

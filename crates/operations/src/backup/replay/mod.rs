@@ -82,7 +82,11 @@ impl BackupService {
             let Scan { mut found, mut spool, mut receipt, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
             (receipt.archived_through, receipt.unknown) = (show_time(coverage.through), coverage.unknown);
-            receipt.warnings.extend(coverage.clock_warnings);
+            if let Some(at) = selector.at.or(request.until) {
+                receipt
+                    .warnings
+                    .extend(coverage.caveats.into_iter().flat_map(|it| it.at(at, false).clock_warnings()));
+            }
             found.sort_by_key(|it| it.at);
             if !options.again
                 && let Err(why) = Box::pin(self.mark_repeats(own, &target, &mut found, options)).await
