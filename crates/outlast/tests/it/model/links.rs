@@ -191,8 +191,10 @@ impl World {
         self.owner_steps_down();
     }
 
+    /// A fence for a store that has never returned stays pending.
     fn wait_for_fence(&self) {
-        self.owner.client().wait_for("links", &|it| items(&it["warnings"]).is_empty());
+        let stays = |warning: &Value| self.store.names_lost(text(&warning["detail"]));
+        self.owner.client().wait_for("links", &|it| items(&it["warnings"]).iter().all(stays));
     }
 
     /// The receipt lists exactly the writes that the failover lost, or has a reason to be incomplete.

@@ -93,6 +93,12 @@ impl World {
         // The survivor may have the only replica of both partitions.
         if items(&plan["groups"]).iter().any(|it| text(&it["group"]).starts_with("orders/")) {
             self.decide(&before["instances"]);
+        } else if plan["missed"].to_string().contains(&self.history.live().archive) {
+            // Those replicas are of an earlier lineage, and the plan offers the newer archive.
+            self.history.may_lack_log = true;
+            let (_, state) =
+                self.replace_from(&json!({"from": self.url(), "archive": self.history.live().archive}));
+            self.thaw(state);
         }
     }
 

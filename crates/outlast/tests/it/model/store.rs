@@ -76,6 +76,12 @@ impl Store {
         lost.extend(is_lost.then(|| bucket.to_owned()));
     }
 
+    /// Whether a text names a bucket that is lost.
+    pub(super) fn names_lost(&self, text: &str) -> bool {
+        let lost = &self.state.lock().unwrap().lost;
+        text.split([' ', ',', ';']).filter_map(|it| it.strip_prefix("s3://")).any(|it| lost.contains(it))
+    }
+
     /// Denies the requests of a cluster whose first line, in lower case, has all these texts. No texts deny nothing.
     pub(crate) fn deny(&self, cluster: &str, texts: &[&str]) {
         self.state
