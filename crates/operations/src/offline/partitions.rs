@@ -13,6 +13,9 @@ use runtime::observe::codes;
 use super::inspection::Replica;
 use super::{GroupOutcome, Report};
 
+/// Begins the reason of a partition that the backup cannot supply either.
+const CLOSED_ARCHIVE: &str = "no replica survives, and its backup ends before an earlier recovery";
+
 /// The surviving replicas of a group.
 pub(super) fn replicas(reports: &[Report], group: Group) -> impl Iterator<Item = &Replica> {
     reports.iter().flat_map(|it| &it.replicas).filter(move |it| it.group() == group)
@@ -25,13 +28,22 @@ pub(super) fn evidence(reports: &[Report], group: Group) -> Vec<Evidence> {
 /// Describes a selection for the operator.
 pub(super) fn outcome(group: String, selected: &Selection, reports: &[Report]) -> GroupOutcome {
     let node = reports.iter().find(|it| it.node == selected.founder && !selected.from_archive);
+    let fallback = if selected.reason.starts_with(CLOSED_ARCHIVE) { "none" } else { "backup" };
     GroupOutcome {
         group,
-        source: node.map_or("backup", |it| &it.name).to_owned(),
+        source: node.map_or(fallback, |it| &it.name).to_owned(),
         last_index: node.map(|_| selected.last.index),
         data_loss: selected.loss().to_string(),
         reason: selected.reason.clone(),
     }
+}
+
+fn closed_archive(HubView { name, deleted, .. }: &HubView) -> String {
+    let remedy = match deleted {
+        Some(_) => format!("remove {name} --confirm {name}"),
+        None => format!("restore {name} --replace"),
+    };
+    format!("{CLOSED_ARCHIVE}; the hub stays unavailable, so run `outlast hub {remedy}` after the restart")
 }
 
 /// The cluster before its dead nodes are expelled.
@@ -74,7 +86,13 @@ impl JobPlanner<'_> {
                 Err(why @ (recovery::Refusal::OnlyWitness | recovery::Refusal::NoData))
                     if hub.backup.is_enabled() =>
                 {
-                    let (founder, loss, reason) = (self.founder.0, Loss::Possible.into(), why.to_string());
+                    let is_closed = earlier().any(|it| {
+                        it.has_founded()
+                            && it.backup.archive == hub.backup.archive
+                            && it.partition(number).is_some()
+                    });
+                    let reason = if is_closed { closed_archive(hub) } else { why.to_string() };
+                    let (founder, loss) = (self.founder.0, Loss::Possible.into());
                     Selection { founder, from_archive: true, loss, reason, ..Selection::default() }
                 }
                 Err(why) => {

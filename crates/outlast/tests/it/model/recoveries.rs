@@ -48,6 +48,12 @@ impl World {
     }
 
     pub(super) fn recover_partitions(&mut self) {
+        let (_, before) = self.start_recovery();
+        self.decide(&before["instances"]);
+    }
+
+    /// Returns the partitions that it has lost, and the instances before that.
+    fn start_recovery(&mut self) -> (Vec<usize>, Value) {
         let (partitions, before) = (self.settled_partitions(), self.owner.client().get(INSTANCES));
         let holder = |partition: usize| text(&partitions[partition]["replicas"][0]["node_name"]);
         let victim = holder(self.pick(2));
@@ -64,7 +70,7 @@ impl World {
             request["plan"] = plan["plan"].clone();
             client.send("POST hubs/orders/recoveries", &request).map(drop).map_err(|it| it.to_string())
         });
-        self.decide(&before["instances"]);
+        (lost, before)
     }
 
     /// Prefers a survivor that was down, and has therefore missed writes and perhaps whole branches.
@@ -74,6 +80,11 @@ impl World {
         if Some(index) != stale {
             self.settled_partitions();
         }
+        self.recover_on(index);
+    }
+
+    /// Returns the plan.
+    fn recover_on(&mut self, index: usize) -> Value {
         let before = self.owner.client().get(INSTANCES);
         self.owner.kill();
         let (survivor, mut cluster) = (self.owner.nodes.remove(index), self.new_cluster());
@@ -90,16 +101,20 @@ impl World {
         });
         self.owner.offline(&format!("cluster recover apply --data {name} --plan plan.json --yes")).unwrap();
         self.owner.start();
-        // The survivor may have the only replica of both partitions.
-        if items(&plan["groups"]).iter().any(|it| text(&it["group"]).starts_with("orders/")) {
+        let groups = Vec::from_iter(
+            items(&plan["groups"]).iter().filter(|it| text(&it["group"]).starts_with("orders/")),
+        );
+        let lacks_source = groups.iter().any(|it| it["source"] == "none");
+        // The survivor may have the only replica of both partitions, possibly of an earlier lineage.
+        if !groups.is_empty() && !lacks_source {
             self.decide(&before["instances"]);
-        } else if plan["missed"].to_string().contains(&self.history.live().archive) {
-            // Those replicas are of an earlier lineage, and the plan offers the newer archive.
+        } else if lacks_source || plan["missed"].to_string().contains(&self.history.live().archive) {
             self.history.may_lack_log = true;
             let (_, state) =
                 self.replace_from(&json!({"from": self.url(), "archive": self.history.live().archive}));
             self.thaw(state);
         }
+        plan
     }
 
     /// Checks the receipt of the hub's running recovery. Then it keeps what survived, or restores the latest backup.
@@ -164,4 +179,19 @@ impl World {
 
 fn is_running(recovery: &Value) -> bool {
     recovery["stage"] != "done" && recovery["stage"] != "superseded"
+}
+
+#[test]
+fn a_plan_does_not_offer_a_backup_that_an_earlier_recovery_has_closed() {
+    let mut world = World::start(0, Topology::SingleCopy);
+    let (lost, client) = (world.start_recovery().0[0], world.owner.client());
+    client.wait_for("recoveries", &|it| it["recoveries"][0]["stage"] == "awaiting_decision");
+    let founder = client.get("hubs/orders/partitions")["partitions"][lost]["replicas"][0]["node_name"].take();
+    let other = world.owner.nodes.iter().position(|it| it.process.is_some() && founder != it.name);
+    let plan = world.recover_on(other.unwrap());
+    let group = items(&plan["groups"]).iter().find(|it| it["group"] == format!("orders/{lost}")).unwrap();
+    assert_eq!(group["source"], "none", "{plan}");
+    assert!(text(&group["reason"]).contains("`outlast hub restore orders --replace`"), "{plan}");
+    world.owner.client().wait_for("recoveries", &|it| !items(&it["recoveries"]).iter().any(is_running));
+    world.write();
 }
