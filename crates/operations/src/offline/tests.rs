@@ -4,6 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use engine::catalog::Lease;
+use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
+use engine::id::NodeId;
+use engine::serving::Lineages;
 use node::Platform;
 use node::testing::cluster::{Net, begin, three, until};
 use peers::Refusal;
@@ -14,6 +17,7 @@ use platform::fault::{Restart, SimDisk, SimEntropy};
 use runtime::observe::codes;
 
 use super::catalog::Catalog;
+use super::partitions::{JobPlanner, outcome};
 use super::*;
 
 const DATA: &str = "/data";
@@ -115,4 +119,30 @@ async fn a_plan_uses_whatever_survives_and_refuses_to_guess() {
     partial.replicas.pop();
     assert!(plan_of(partial.clone(), &[]).unwrap_err().text.contains("--abandon orders"));
     assert_eq!(plan_of(partial, &["orders"]).unwrap().summary.groups.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plan_does_not_offer_a_backup_that_an_earlier_recovery_has_closed() {
+    let layout = report(&survivor().await).unwrap().layout().unwrap();
+    let mut hub = layout.hubs[0].clone();
+    (hub.backup.url, hub.backup.archive) = ("s3://bucket".to_owned(), "current".to_owned());
+    let plan_after = |earlier| {
+        let (fences, template) = (&Lineages::default(), RecoveryJob::default());
+        let planner =
+            JobPlanner { reports: &[], layout: &layout, fences, earlier, founder: NodeId(1), template };
+        planner.job(&hub).unwrap().unwrap()
+    };
+    let first_of = |job: RecoveryJob| outcome("orders/0".to_owned(), &job.partitions[0].selected, &[]);
+
+    let mut earlier = RecoveryJob { backup: hub.backup.clone(), ..plan_after(Vec::new()) };
+    assert_eq!(first_of(plan_after(vec![earlier.clone()])).source, "backup", "it has founded nothing yet");
+    earlier.set_stage(RecoveryStage::AwaitingDecision);
+    for partition in &mut earlier.partitions {
+        partition.digest = Some(1);
+    }
+    let closed = first_of(plan_after(vec![earlier.clone()]));
+    assert_eq!(closed.source, "none");
+    assert!(closed.reason.contains("`outlast hub restore orders --replace`"), "{}", closed.reason);
+    earlier.backup.archive = "previous".to_owned();
+    assert_eq!(first_of(plan_after(vec![earlier])).source, "backup", "a new archive has begun");
 }

@@ -48,29 +48,27 @@ impl World {
     }
 
     pub(super) fn recover_partitions(&mut self) {
-        let (_, before) = self.start_recovery();
-        self.decide(&before["instances"]);
-    }
-
-    /// Returns the partitions that it has lost, and the instances before that.
-    fn start_recovery(&mut self) -> (Vec<usize>, Value) {
         let (partitions, before) = (self.settled_partitions(), self.owner.client().get(INSTANCES));
         let holder = |partition: usize| text(&partitions[partition]["replicas"][0]["node_name"]);
         let victim = holder(self.pick(2));
         self.kill_node(self.owner.nodes.iter().position(|it| it.name == victim).unwrap());
         let (lost, client) = (Vec::from_iter((0..2).filter(|it| holder(*it) == victim)), self.owner.client());
+        let mut dead = Vec::new();
         // It is refused until the other nodes have noticed the loss.
         until_with_backoff(|| {
             if items(&client.get("recoveries")["recoveries"]).iter().any(is_running) {
                 return Ok(());
             }
-            let mut request = json!({"partitions": lost, "accept_single_copy": true});
-            let plan =
-                client.send("POST hubs/orders/recovery-plans", &request).map_err(|it| it.to_string())?;
-            request["plan"] = plan["plan"].clone();
+            let mut request = json!({"partitions": lost, "accept_single_copy": true, "dead": dead});
+            let plan = client.send("POST hubs/orders/recovery-plans", &request).map_err(|it| it.to_string());
+            // A node that dies before it has reported the new cluster's seed nodes cannot be fenced.
+            if plan.as_ref().is_err_and(|it| it.contains("then add --dead")) {
+                dead = vec![victim];
+            }
+            request["plan"] = plan?["plan"].take();
             client.send("POST hubs/orders/recoveries", &request).map(drop).map_err(|it| it.to_string())
         });
-        (lost, before)
+        self.decide(&before["instances"]);
     }
 
     /// Prefers a survivor that was down, and has therefore missed writes and perhaps whole branches.
@@ -80,11 +78,6 @@ impl World {
         if Some(index) != stale {
             self.settled_partitions();
         }
-        self.recover_on(index);
-    }
-
-    /// Returns the plan.
-    fn recover_on(&mut self, index: usize) -> Value {
         let before = self.owner.client().get(INSTANCES);
         self.owner.kill();
         let (survivor, mut cluster) = (self.owner.nodes.remove(index), self.new_cluster());
@@ -114,7 +107,6 @@ impl World {
                 self.replace_from(&json!({"from": self.url(), "archive": self.history.live().archive}));
             self.thaw(state);
         }
-        plan
     }
 
     /// Checks the receipt of the hub's running recovery. Then it keeps what survived, or restores the latest backup.
@@ -179,19 +171,4 @@ impl World {
 
 fn is_running(recovery: &Value) -> bool {
     recovery["stage"] != "done" && recovery["stage"] != "superseded"
-}
-
-#[test]
-fn a_plan_does_not_offer_a_backup_that_an_earlier_recovery_has_closed() {
-    let mut world = World::start(0, Topology::SingleCopy);
-    let (lost, client) = (world.start_recovery().0[0], world.owner.client());
-    client.wait_for("recoveries", &|it| it["recoveries"][0]["stage"] == "awaiting_decision");
-    let founder = client.get("hubs/orders/partitions")["partitions"][lost]["replicas"][0]["node_name"].take();
-    let other = world.owner.nodes.iter().position(|it| it.process.is_some() && founder != it.name);
-    let plan = world.recover_on(other.unwrap());
-    let group = items(&plan["groups"]).iter().find(|it| it["group"] == format!("orders/{lost}")).unwrap();
-    assert_eq!(group["source"], "none", "{plan}");
-    assert!(text(&group["reason"]).contains("`outlast hub restore orders --replace`"), "{plan}");
-    world.owner.client().wait_for("recoveries", &|it| !items(&it["recoveries"]).iter().any(is_running));
-    world.write();
 }
