@@ -86,11 +86,7 @@ impl JobPlanner<'_> {
                 Err(why @ (recovery::Refusal::OnlyWitness | recovery::Refusal::NoData))
                     if hub.backup.is_enabled() =>
                 {
-                    let is_closed = earlier().any(|it| {
-                        it.has_founded()
-                            && it.backup.archive == hub.backup.archive
-                            && it.partition(number).is_some()
-                    });
+                    let is_closed = earlier().any(|it| it.has_closed(&hub.backup.archive, number));
                     let reason = if is_closed { closed_archive(hub) } else { why.to_string() };
                     let (founder, loss) = (self.founder.0, Loss::Possible.into());
                     Selection { founder, from_archive: true, loss, reason, ..Selection::default() }

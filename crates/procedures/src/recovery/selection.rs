@@ -166,11 +166,7 @@ async fn select_one(
     check: Check,
 ) -> Result<(Selection, IntactEnd), OperationError> {
     let partition = part.partition;
-    if jobs
-        .iter()
-        .any(|it| it.has_founded() && it.backup.archive == archive.id && it.partition(partition).is_some())
-    {
-        // The archive holds an earlier lineage of this partition.
+    if jobs.iter().any(|it| it.has_closed(&archive.id, partition)) {
         return Ok((choose(job, part, None)?, IntactEnd::default()));
     }
     let (listed, committed) =

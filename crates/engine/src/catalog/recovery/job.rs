@@ -314,6 +314,11 @@ impl RecoveryJob {
         self.partitions.iter().all(|it| it.digest.is_some())
     }
 
+    /// Whether `archive` holds only an earlier lineage of the partition, because of this job.
+    pub fn has_closed(&self, archive: &str, partition: u32) -> bool {
+        self.has_founded() && self.backup.archive == archive && self.partition(partition).is_some()
+    }
+
     /// The worst verdict among its partitions.
     pub fn loss(&self) -> Loss {
         self.partitions.iter().map(|it| it.selected.loss()).max().unwrap_or_default()
