@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use archive::history::Record;
 use archive::stage::salvage::LOG_END;
+use engine::time::Timestamp;
 
 /// A position in every partition of an archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,6 +79,12 @@ impl Ancestry {
             spans.insert(0, Span { archive: record.parent.clone(), after: Bound::START, through });
         }
         spans
+    }
+
+    /// The times of the restores that have branched from an archive at this position.
+    pub(super) fn restore_times(&self, archive: &str, at: &Bound) -> impl Iterator<Item = Timestamp> {
+        let children = self.0.iter().filter(move |it| it.parent == archive && !it.cut.is_empty());
+        children.filter(move |it| Bound::at(&it.cut) == *at).filter_map(|it| it.cut_at).map(Into::into)
     }
 
     /// What the hub had before its last restore or recovery, and lacks since. `None` if it had neither.

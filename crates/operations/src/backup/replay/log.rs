@@ -267,12 +267,15 @@ impl HubLog<'_> {
             coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
             let caveats = Caveats::load(&archive).await?;
             coverage.caveats.push(caveats.clone());
+            let times = |at| self.ancestry.restore_times(&span.archive, at);
             let reader = SpanReader {
                 archive: archive.clone(),
                 span: span.clone(),
                 restarts: caveats.restarts.clone(),
                 is_handed_over: self.is_handed_over(&span.archive),
                 until,
+                start: times(&span.after).min(),
+                end: until.into_iter().chain(times(&span.through).max()).min(),
                 expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current),
                 scratch: self.service.scratch(),
                 meter: Arc::clone(&self.meter),
@@ -347,6 +350,10 @@ struct SpanReader {
     /// Another cluster wrote it. If that ran release 0.1.0, an older disk shows only as a change of term.
     is_handed_over: bool,
     until: Option<Timestamp>,
+    /// The time of the restore point at which the span begins.
+    start: Option<Timestamp>,
+    /// The time through which requests are wanted, which may be long after the last entry.
+    end: Option<Timestamp>,
     /// Only a log that starts before the first thaw is known to hold every request.
     expects_thaw: bool,
     scratch: crate::backup::Scratch,
@@ -363,15 +370,18 @@ struct Ends {
 }
 
 impl SpanReader {
-    /// The time through which the log is exact, if an older disk may have returned between two entries.
-    fn restart_between(&self, (term, at): (u64, Timestamp), next: (u64, Timestamp)) -> Option<Timestamp> {
-        let end = self.until.map_or(next.1, |until| until.min(next.1));
-        let recorded = self.restarts.iter().find(|it| at < it.to && it.from < end).map(|it| it.from);
-        recorded.or((self.is_handed_over && term != next.0).then_some(at))
+    /// The start of the first recorded restart in a period.
+    fn recorded_restart(&self, after: Timestamp, before: Timestamp) -> Option<Timestamp> {
+        let before = self.until.map_or(before, |until| until.min(before));
+        self.restarts.iter().find(|it| after < it.to && it.from < before).map(|it| it.from)
     }
 
     async fn read(&self, visitor: &mut dyn Visitor) -> Result<Ends, OperationError> {
         let (Self { archive, span, scratch, .. }, mut ends) = (self, Ends::default());
+        // Two restore points without an entry between them.
+        if let Some((start, end)) = self.start.zip(self.end).filter(|_| span.after == span.through) {
+            ends.before_restart.extend(self.recorded_restart(start, end));
+        }
         for partition in (0..archive.partitions).filter(|it| span.after.of(*it) < span.through.of(*it)) {
             let range = (span.after.of(partition), span.through.of(partition));
             let file = (&scratch.disk, scratch.path.as_path());
@@ -384,12 +394,13 @@ impl SpanReader {
             };
             let start = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?;
             let is_superseded = start.is_some_and(|it| it.freezes.iter().any(|it| it == FROZEN_SUPERSEDED));
-            let mut is_watching = is_at_end && !(is_superseded && range.0 > 0);
+            let mut is_watching = !(is_superseded && range.0 > 0);
+            let watches_terms = self.is_handed_over && is_at_end;
             while let Some((id, entry)) = scan.next_entry().await? {
-                let next = (id.term, entry.at.into());
-                if let Some(before) = previous.replace(next).filter(|_| is_watching)
-                    && let Some(at) = self.restart_between(before, next)
-                {
+                let before = previous.replace((id.term, entry.at.into()));
+                let recorded = self.recorded_restart(before.unwrap_or_default().1, entry.at.into());
+                let elected = before.filter(|it| watches_terms && it.0 != id.term).map(|it| it.1);
+                if let Some(at) = recorded.or(elected).filter(|_| is_watching) {
                     ends.before_restart.push(at);
                     is_watching = false;
                 }
@@ -408,6 +419,9 @@ impl SpanReader {
                     break;
                 }
                 visitor.visit(Logged { archive: &archive.id, partition, id, entry }, &mut scan).await?;
+            }
+            if let Some(end) = self.end.filter(|_| is_watching) {
+                ends.before_restart.extend(self.recorded_restart(previous.unwrap_or_default().1, end));
             }
             let state =
                 scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?.unwrap_or_default();

@@ -221,13 +221,14 @@ impl BackupService {
         receipt: &mut ReplayReceipt,
     ) -> Result<(), OperationError> {
         for transfer in self.transfers(&request.selector.hub).await? {
-            // Its receipt accounts for the restarts after its cut.
             let cut = transfer.cut.complete_through();
-            restarted
-                .retain(|it| it.archive != transfer.archive || it.recorded.is_some_and(|it| it.to <= cut));
-            if window.iter().any(|it| it.archive == transfer.archive)
-                && request.until.is_none_or(|until| until > transfer.cut.complete_through())
-            {
+            let passes_cut = request.until.is_none_or(|until| until > cut);
+            // A failover's receipt accounts for the restarts after its cut.
+            let has_receipt = passes_cut && transfer.is_failover();
+            restarted.retain(|it| {
+                it.archive != transfer.archive || it.recorded.is_some_and(|it| it.to <= cut || !has_receipt)
+            });
+            if passes_cut && window.iter().any(|it| it.archive == transfer.archive) {
                 self.add_unlogged(request, transfer.id, receipt).await?;
             }
         }

@@ -38,7 +38,7 @@ fn lists_plans_and_replays_name_the_interval_that_an_older_disk_has_erased() {
     let old = start_on(&bucket, &scratch, "old", &[]);
     refused(&old, "backup create orders", "OL-6004");
     bucket.deny("old", &[]);
-    create(&old, "orders");
+    let later = create(&old, "orders");
 
     let listed = listed_restarts(&old, &archive);
     assert!(matches!(&listed[..], [only] if only.contains(&erased)), "{erased}: {listed:?}");
@@ -50,6 +50,15 @@ fn lists_plans_and_replays_name_the_interval_that_an_older_disk_has_erased() {
     run(&old, &format!("{earlier} --yes"));
     run(&old, "hub thaw orders --yes");
     refused(&old, "backup replay orders --yes", "is exact through");
+
+    // The interval is now in a part of the first archive that a restore has kept.
+    for at in [later, first] {
+        run(&old, &format!("hub restore orders --replace --no-preview --archive {archive} --at {at} --yes"));
+        run(&old, "hub thaw orders --yes");
+        create(&old, "orders");
+    }
+    refused(&old, "backup replay orders --yes", &format!("{archive} is exact through"));
+    assert_eq!(run(&old, "backup replay orders --attest-latest-disk --yes")["complete"], true);
 }
 
 /// A machine that is resumed from a snapshot has a clock that lags until it is set.
