@@ -26,7 +26,7 @@ fn upstream(archive: &Archive, suffix: &str) -> Upstream {
     let descriptor = wait(archive.bucket.open(&archive.id)).unwrap().1;
     let files = (0..2).map(|partition| format!("table-{partition}.{suffix}.redb")).collect();
     let set = TableSet { descriptor, lineage: LINEAGE, files };
-    Upstream { archive: archive.clone(), set, heartbeat: Heartbeat::default() }
+    Upstream { archive: archive.clone(), set, heartbeat: Heartbeat::default(), arrived_after: time(0) }
 }
 
 struct Node {
@@ -42,11 +42,11 @@ impl Node {
     }
 
     fn follow(&mut self, second: i64) -> Result<(), Error> {
-        wait(self.standby.advance(&self.upstream, false, time(second), &Meter::default()))
+        wait(self.standby.advance(&self.upstream, false, &|| time(second), &Meter::default()))
     }
 
     fn finish(&mut self) -> (Result<(), Error>, StandbyCut) {
-        (wait(self.standby.advance(&self.upstream, true, time(100), &Meter::default())), self.cut())
+        (wait(self.standby.advance(&self.upstream, true, &|| time(100), &Meter::default())), self.cut())
     }
 
     fn cut(&mut self) -> StandbyCut {
@@ -102,6 +102,31 @@ fn entries_from_the_future_do_not_advance_the_time_through_which_a_standby_is_co
         assert_eq!((node.cut().indexes, node.cut().complete_through()), (vec![5, 5], time(20)));
         assert_eq!(node.cut_power().cut().complete_through(), time(20));
     }
+}
+
+#[test]
+fn an_owner_that_was_ahead_is_trusted_again_only_after_a_heartbeat_on_time() {
+    let (_store, [mut first, mut second]) = hub();
+    let mut node = Node::new(&first.archive);
+    let beat = |node: &mut Node, (arrived_after, now), at, index| {
+        node.upstream.arrived_after = time(arrived_after);
+        node.upstream.heartbeat =
+            Heartbeat { at: time(at).into(), indexes: vec![index; 2], ..Heartbeat::default() };
+        node.follow(now).unwrap();
+        node.cut().complete_through()
+    };
+    assert_eq!(beat(&mut node, (19, 20), 20, 3), time(20));
+    assert_eq!(beat(&mut node, (21, 22), 60, 3), time(21));
+    assert_eq!(beat(node.cut_power(), (0, 70), 60, 3), time(21), "the same heartbeat after a restart");
+    first.work(61).upload();
+    second.work(61).upload();
+    assert_eq!(beat(&mut node, (23, 80), 62, 5), time(23), "entries and a heartbeat that are read late");
+
+    node.upstream = upstream(&first.archive, "b");
+    assert_eq!(beat(&mut node, (23, 85), 62, 5), time(23), "new tables");
+    assert!(node.cut_power().standby.is_owner_ahead());
+    assert_eq!(beat(&mut node, (89, 90), 90, 5), time(90));
+    assert!(!node.cut_power().standby.is_owner_ahead());
 }
 
 #[test]
@@ -180,7 +205,7 @@ fn a_power_cut_at_any_moment_leaves_a_whole_copy_that_is_promoted_without_the_st
         for leader in [&mut first, &mut second] {
             leader.work(30).start_run(40).work(40).upload().snapshot();
         }
-        if wait(node.standby.advance(&node.upstream, true, time(120), &Meter::default())).is_ok() {
+        if wait(node.standby.advance(&node.upstream, true, &|| time(120), &Meter::default())).is_ok() {
             reported = node.cut();
             if node.promote(&reported, None).is_ok() {
                 return assert_eq!(reported.indexes, [9, 10]);

@@ -4,6 +4,7 @@
 //! therefore always hold a consistent cut. A segment is named by its first index, so following needs no listing.
 
 mod admission;
+mod owner_clock;
 mod promotion;
 mod tail;
 mod wal;
@@ -26,7 +27,7 @@ use self::tail::Tail;
 use self::wal::{Chunk, Header, Wal};
 use super::{Meter, StagedTable, check_channels, stage_hub};
 use crate::link::{Heartbeat, StandbyCut};
-use crate::{Archive, Error, Timeline, retention, writer};
+use crate::{Archive, Cut, Error, Timeline, retention, writer};
 
 /// Segments per partition in one call that is not final, so that a standby that is far behind reports its progress.
 const PASSES_MAX: usize = 32;
@@ -41,6 +42,9 @@ const REBUILD_EVERY: Duration = Duration::from_secs(2);
 /// How often all partitions are polled while no heartbeat arrives. An owner without a catalog quorum still uploads.
 const POLL_EVERY: Duration = Duration::from_secs(2);
 
+/// Reads this node's wall clock.
+pub type Now<'a> = &'a dyn Fn() -> Timestamp;
+
 /// What a standby follows.
 #[derive(Debug)]
 pub struct Upstream {
@@ -50,6 +54,8 @@ pub struct Upstream {
     pub set: TableSet,
     /// The owner's last heartbeat about that archive, or an empty one.
     pub heartbeat: Heartbeat,
+    /// The start of the last read that did not find that heartbeat yet, or zero.
+    pub arrived_after: Timestamp,
 }
 
 /// A standby's copy of one hub on one node. Its functions block on the disk, and can be cancelled at every await.
@@ -69,6 +75,8 @@ pub struct Standby {
     refused: Timestamp,
     /// Why only new tables can follow the archive.
     stuck: Option<Error>,
+    /// When the owner's times were last seen to be ahead; zero if that was before a restart.
+    seen_ahead: Option<Timestamp>,
 }
 
 impl Standby {
@@ -84,6 +92,7 @@ impl Standby {
             rebuilt: Timestamp::ZERO,
             refused: Timestamp::ZERO,
             stuck: None,
+            seen_ahead: None,
         }
     }
 
@@ -112,9 +121,10 @@ impl Standby {
         &mut self,
         upstream: &Upstream,
         is_final: bool,
-        now: Timestamp,
+        clock: Now<'_>,
         meter: &Meter,
     ) -> Result<(), Error> {
+        let now = clock();
         self.open(upstream.archive.bucket.cluster_version)?;
         // Tables of a release without WALs.
         if self.set.is_none()
@@ -123,10 +133,11 @@ impl Standby {
             (self.set, self.tails) = (Some(upstream.set.clone()), tails);
             self.save(0)?;
         }
+        self.check_heartbeat(&upstream.heartbeat, now)?;
         let mut damage = None;
         if self.holds(&upstream.set) && !self.tails.is_empty() {
             self.set = Some(upstream.set.clone());
-            let outcome = self.follow(upstream, is_final, now).await;
+            let outcome = self.follow(upstream, is_final, clock).await;
             damage = outcome.clone().err().filter(Error::is_damage);
             let is_reported = std::mem::replace(&mut self.stuck, damage.clone()).is_some();
             if damage.is_none() || !(is_final || is_reported) {
@@ -135,8 +146,8 @@ impl Standby {
         }
         if is_final || self.stuck.is_none() || has_passed(self.rebuilt, now, REBUILD_EVERY) {
             self.rebuilt = now;
-            self.stuck = match self.rebuild(upstream, now, meter).await {
-                Ok(true) => self.follow(upstream, is_final, now).await.err(),
+            self.stuck = match self.rebuild(upstream, clock, meter).await {
+                Ok(true) => self.follow(upstream, is_final, clock).await.err(),
                 Ok(false) => damage,
                 Err(error @ Error::NoRestorePoint(_)) => damage.or(Some(error)),
                 Err(error) => Some(error),
@@ -153,7 +164,7 @@ impl Standby {
         for tail in &mut self.tails {
             let meta = tail.table.view(view::meta)?;
             cut.indexes.push(tail.index());
-            cut.through.push(tail.complete_through(meta.at).into());
+            cut.through.push(tail.complete_through(meta.at, self.seen_ahead.is_some()).into());
             if meta.epoch.lease.0 >= cut.adopted.lease {
                 (cut.adopted.lease, cut.adopted.app) = (meta.epoch.lease.0.saturating_add(1), meta.app);
             }
@@ -198,13 +209,18 @@ impl Standby {
             self.wal.replace(&header, &chunks)?;
         }
         self.set = Some(header.set);
+        if self.wal.is_ahead {
+            self.seen_ahead.get_or_insert(Timestamp::ZERO);
+        }
         Ok(Some(chunks))
     }
 
     /// Replaces the tables with those of the newest cut. Returns `false` if that would gain nothing or lose entries.
-    async fn rebuild(&mut self, upstream: &Upstream, now: Timestamp, meter: &Meter) -> Result<bool, Error> {
+    async fn rebuild(&mut self, upstream: &Upstream, clock: Now<'_>, meter: &Meter) -> Result<bool, Error> {
         let Upstream { archive, set, .. } = upstream;
-        let points = Timeline::load(archive).await?.cut(None).await?.points;
+        let Cut { points, at, .. } = Timeline::load(archive).await?.cut(None).await?;
+        let now = clock();
+        self.check_time(at, now)?;
         let pairs = || self.tails.iter().map(Tail::index).zip(&points);
         let is_ahead = pairs().all(|(has, it)| it.index >= has) && pairs().any(|(has, it)| it.snapshot > has);
         if !is_ahead && !self.tails.is_empty() && self.holds(set) {
@@ -218,7 +234,7 @@ impl Standby {
         drop(retention::unpin(archive, &pin).await);
         staged?;
         self.tails.clear();
-        self.wal.replace(&Header { set: set.clone(), has_drafts: true }, &[])?;
+        self.wal.replace(&Header { set: set.clone(), has_drafts: true }, &[self.finding()])?;
         self.open(archive.bucket.cluster_version)?;
         if self.tails.is_empty() {
             return Err(Error::Local("the standby's new tables cannot be opened".to_owned()));
@@ -226,8 +242,8 @@ impl Standby {
         Ok(true)
     }
 
-    async fn follow(&mut self, upstream: &Upstream, is_final: bool, now: Timestamp) -> Result<(), Error> {
-        let owner = &upstream.heartbeat;
+    async fn follow(&mut self, upstream: &Upstream, is_final: bool, clock: Now<'_>) -> Result<(), Error> {
+        let (owner, now) = (&upstream.heartbeat, clock());
         let is_news = !owner.indexes.is_empty() && self.heard.0 != Timestamp::from(owner.at);
         let is_silent = !is_news && has_passed(self.heard.1, now, POLL_EVERY);
         if is_news || is_silent {
@@ -238,15 +254,8 @@ impl Standby {
         let polls_all = is_final || is_first || is_silent || self.stuck.is_some();
         let is_polled = |tail: &Tail| polls_all || tail.is_behind(owner);
         let before = Vec::from_iter(self.tails.iter().map(Tail::index));
-        let outcome = self.replay(upstream, (is_final, now), &is_polled).await;
-        let mut must_save = false;
-        for (tail, before) in self.tails.iter_mut().zip(&before) {
-            must_save |= tail.confirm(owner, *before, now);
-        }
-        if must_save {
-            self.checkpoint = (now, self.tails.len());
-            self.save(self.tails.len())?;
-        }
+        let outcome = self.replay(upstream, (is_final, clock), &is_polled).await;
+        self.confirm(upstream, now)?;
         if self.checkpoint.1 == 0 && has_passed(self.checkpoint.0, now, CHECKPOINT_EVERY) {
             self.checkpoint = (now, self.tails.len());
         }
@@ -266,7 +275,7 @@ impl Standby {
         self.checkpoint.1 = self.checkpoint.1.saturating_sub(count);
         tails.iter_mut().skip(self.checkpoint.1).take(count).try_for_each(Tail::checkpoint)?;
         if self.checkpoint.1 == 0 {
-            let chunks = Vec::from_iter(tails.iter().map(Tail::beyond_checkpoint));
+            let chunks = Vec::from_iter(tails.iter().map(Tail::beyond_checkpoint).chain([self.finding()]));
             self.wal.replace(&Header { set, has_drafts: false }, &chunks)?;
         }
         self.tails = tails;
@@ -296,7 +305,7 @@ impl Standby {
     async fn replay(
         &mut self,
         Upstream { archive, heartbeat, .. }: &Upstream,
-        (is_final, now): (bool, Timestamp),
+        (is_final, clock): (bool, Now<'_>),
         is_polled: &dyn Fn(&Tail) -> bool,
     ) -> Result<(), Error> {
         // Read before the segments, so that a segment that is missing up to here will never appear.
@@ -322,10 +331,11 @@ impl Standby {
                 }
             }
             let (chunks, stamps): (Vec<_>, Vec<_>) =
-                self.admit(archive, fetched, (is_final, now)).await?.into_iter().unzip();
+                self.admit(archive, fetched, (is_final, clock())).await?.into_iter().unzip();
             if chunks.is_empty() {
                 break;
             }
+            self.check_chunks(&chunks, clock())?;
             self.wal.append(&chunks)?;
             for (chunk, stamp) in chunks.iter().zip(stamps) {
                 let tail = &mut self.tails[chunk.partition as usize];

@@ -15,7 +15,7 @@ use crate::link::Heartbeat;
 use crate::listing::Listing;
 use crate::objects::{LogEntry, Segment};
 use crate::stage::StagedTable;
-use crate::{Archive, Error, skews};
+use crate::{Archive, Error};
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -36,8 +36,6 @@ pub(super) struct Tail {
     /// The last segment that was admitted since the table was opened.
     pub(super) newest: Option<Stamp>,
     through: Timestamp,
-    /// Whether the last entry arrived before its own time, which then tells nothing about the writes that it follows.
-    is_ahead: bool,
 }
 
 impl Tail {
@@ -53,7 +51,6 @@ impl Tail {
             is_refused: false,
             newest: None,
             through: Timestamp::ZERO,
-            is_ahead: false,
         };
         wal.iter().filter(|it| it.partition == partition).for_each(|chunk| tail.receive(chunk));
         tail
@@ -88,16 +85,7 @@ impl Tail {
         }
         self.is_at_end = false;
         let stamp = Stamp::of(first, &segment);
-        Ok(Some((
-            Chunk {
-                partition,
-                first,
-                entries: segment.entries,
-                is_ahead: self.is_ahead,
-                through: self.through.into(),
-            },
-            stamp,
-        )))
+        Ok(Some((Chunk { first, entries: segment.entries, ..self.empty_chunk() }, stamp)))
     }
 
     /// Queues the entries that it does not have yet.
@@ -107,7 +95,6 @@ impl Tail {
             let new = (chunk.first..).zip(&chunk.entries).filter(|(index, _)| *index >= next);
             self.pending.extend(new.map(|(_, entry)| entry.clone()));
             self.through = self.through.max(chunk.through.into());
-            self.is_ahead = chunk.is_ahead;
         }
     }
 
@@ -141,21 +128,20 @@ impl Tail {
         owner.indexes.get(at).max(owner.archived.get(at)).is_some_and(|index| *index > self.index())
     }
 
-    /// Advances the time through which the table is known to be complete. It was at index `before` until `now`.
-    ///
-    /// Returns whether the WAL must record that log time is ahead.
-    pub(super) fn confirm(&mut self, owner: &Heartbeat, before: u64, now: Timestamp) -> bool {
-        let (last, was_ahead) =
-            (self.table.view(view::meta).map_or(Timestamp::ZERO, |it| it.at), self.is_ahead);
-        self.is_ahead =
-            owner.is_log_ahead || last.since(now) > skews::TOLERANCE || (was_ahead && self.index() == before);
-        self.through = self.complete_through(last).max(owner.confirms(self.partition as usize, self.index()));
-        self.is_ahead && !was_ahead
+    /// The time through which a heartbeat shows the table to be complete.
+    pub(super) fn confirmed_by(&self, owner: &Heartbeat) -> Timestamp {
+        owner.confirms(self.partition as usize, self.index())
     }
 
-    /// That time, given the one of its last entry.
-    pub(super) fn complete_through(&self, last_entry: Timestamp) -> Timestamp {
-        if self.is_ahead { self.through } else { self.through.max(last_entry) }
+    /// Advances the time through which the table is known to be complete.
+    pub(super) fn confirm(&mut self, owner: &Heartbeat, is_ahead: bool) {
+        let last = self.table.view(view::meta).map_or(Timestamp::ZERO, |it| it.at);
+        self.through = self.complete_through(last, is_ahead).max(self.confirmed_by(owner));
+    }
+
+    /// That time, given the one of its last entry, which tells nothing if the owner's times are ahead.
+    pub(super) fn complete_through(&self, last_entry: Timestamp, is_ahead: bool) -> Timestamp {
+        if is_ahead { self.through } else { self.through.max(last_entry) }
     }
 
     pub(super) fn checkpoint(&mut self) -> Result<(), Error> {
@@ -166,14 +152,18 @@ impl Tail {
         Ok(())
     }
 
+    /// Records only the time through which the table is complete.
+    pub(super) fn empty_chunk(&self) -> Chunk {
+        let first = self.index() + 1;
+        Chunk { partition: self.partition, first, through: self.through.into(), ..Chunk::default() }
+    }
+
     /// What the WAL must keep.
     pub(super) fn beyond_checkpoint(&self) -> Chunk {
         Chunk {
-            partition: self.partition,
             first: self.index() + 1 - self.unsaved.len() as u64,
             entries: self.unsaved.iter().chain(&self.pending).cloned().collect(),
-            is_ahead: self.is_ahead,
-            through: self.through.into(),
+            ..self.empty_chunk()
         }
     }
 }

@@ -52,9 +52,9 @@ pub(super) struct Chunk {
     /// The partition had every write up to this time when the chunk was written.
     #[prost(message, required, tag = "4")]
     pub(super) through: Moment,
-    /// Whether log time was ahead of the clock.
-    #[prost(bool, tag = "5")]
-    pub(super) is_ahead: bool,
+    /// Whether the owner's times were ahead of this node's clock. The last value holds for all partitions.
+    #[prost(bool, optional, tag = "5")]
+    pub(super) is_ahead: Option<bool>,
 }
 
 #[derive(Debug)]
@@ -63,6 +63,8 @@ pub(super) struct Wal {
     pub(super) path: PathBuf,
     /// The end of the last intact frame.
     end: u64,
+    /// The last [`Chunk::is_ahead`] in the file.
+    pub(super) is_ahead: bool,
 }
 
 fn framed(message: &impl Message) -> Vec<u8> {
@@ -78,9 +80,13 @@ fn take_frame<M: Message + Default>(bytes: &mut &[u8]) -> Option<M> {
     Some(message)
 }
 
+fn last_finding(chunks: &[Chunk]) -> Option<bool> {
+    chunks.iter().rev().find_map(|it| it.is_ahead)
+}
+
 impl Wal {
     pub(super) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
-        Self { disk, path, end: 0 }
+        Self { disk, path, end: 0, is_ahead: false }
     }
 
     fn io<T>(&self, work: impl FnOnce(&dyn Disk) -> io::Result<T>) -> Result<T, Error> {
@@ -96,13 +102,13 @@ impl Wal {
             let file = disk.open(&self.path, Mode::ReadWrite)?;
             // An earlier process may have stopped before its sync.
             file.sync_all()?;
-            let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
-            file.read_at(&mut bytes, 0).map(|()| bytes)
+            file.read_all()
         })?;
         let mut rest = &bytes[..];
         let Some(header) = take_frame(&mut rest) else { return Ok(None) };
-        let chunks = std::iter::from_fn(|| take_frame::<Chunk>(&mut rest)).collect();
+        let chunks: Vec<_> = std::iter::from_fn(|| take_frame::<Chunk>(&mut rest)).collect();
         self.end = (bytes.len() - rest.len()) as u64;
+        self.is_ahead = last_finding(&chunks).unwrap_or(false);
         Ok(Some((header, chunks)))
     }
 
@@ -116,6 +122,7 @@ impl Wal {
             file.sync_all()
         })?;
         self.end += bytes.len() as u64;
+        self.is_ahead = last_finding(chunks).unwrap_or(self.is_ahead);
         Ok(())
     }
 
@@ -132,6 +139,7 @@ impl Wal {
             disk.sync_dir(self.path.parent().unwrap_or(&self.path))
         })?;
         self.end = bytes.len() as u64;
+        self.is_ahead = last_finding(chunks).unwrap_or(false);
         Ok(())
     }
 }

@@ -448,7 +448,7 @@ impl BackupService {
         let cut = if let Some(cut) = best_cut(&reports) {
             cut
         } else {
-            warnings.push("The standby has no current copy, and must first download the backup.".to_owned());
+            warnings.push("The standby has no current copy, and must first download the backup. The time shown is by the owner's clock.".to_owned());
             let cut = Timeline::load(&archive).await?.cut(None).await?;
             warnings.extend(Caveats::load(&archive).await?.at(cut.at, true).clock_warnings());
             if cut.at > self.now() {

@@ -96,6 +96,9 @@ pub(super) struct Report {
     /// Whether the last task has not compared them with the archive, as after a restart.
     #[prost(bool, tag = "7")]
     is_unchecked: bool,
+    /// See [`Standby::is_owner_ahead`].
+    #[prost(bool, tag = "8")]
+    is_owner_ahead: bool,
 }
 
 impl Report {
@@ -120,6 +123,21 @@ pub(super) fn best_cut(reports: &BTreeMap<u64, Report>) -> Option<StandbyCut> {
     cuts.max_by_key(|cut| (cut.indexes.iter().sum::<u64>(), cut.complete_through())).cloned()
 }
 
+/// A node that was down may not have seen that the owner's clock is ahead, so those that have seen it limit its times.
+///
+/// One that has stopped following cannot see a correction, and does not limit one that follows.
+fn cap_times(mut reports: BTreeMap<u64, Report>) -> BTreeMap<u64, Report> {
+    let is_any_following = reports.values().any(Report::is_following);
+    let warned = reports.values().filter(|it| it.is_owner_ahead && (it.is_following() || !is_any_following));
+    if let Some(limit) = warned.filter_map(|it| it.held.as_ref()).map(StandbyCut::complete_through).max() {
+        let others = reports.values_mut().filter(|it| !it.is_owner_ahead);
+        for at in others.flat_map(|it| it.cut.iter_mut().chain(&mut it.held)).flat_map(|it| &mut it.through) {
+            *at = limit.min((*at).into()).into();
+        }
+    }
+    reports
+}
+
 #[derive(Debug, Default)]
 struct Stager {
     tables: Arc<tokio::sync::Mutex<Option<Tables>>>,
@@ -134,8 +152,8 @@ struct Tables {
     /// The last descriptor and the last heartbeat in the store, each with the time at which it was read.
     descriptor: (Descriptor, Timestamp),
     heartbeat: (Heartbeat, Timestamp),
-    /// How far that heartbeat's clock may be ahead of this node's.
-    ahead: Duration,
+    /// See [`Upstream::arrived_after`].
+    arrived_after: Timestamp,
     /// The files that were kept when all others were last removed.
     kept: Vec<String>,
 }
@@ -220,7 +238,7 @@ impl BackupService {
         };
         let calls = row.nodes.iter().map(|node| CALL.call(self.node.gateway(), NodeId(*node), &call, wait));
         let reports = join_all(calls).await;
-        row.nodes.iter().zip(reports).filter_map(|(node, report)| Some((*node, report?))).collect()
+        cap_times(row.nodes.iter().zip(reports).filter_map(|(node, report)| Some((*node, report?))).collect())
     }
 
     pub(super) async fn serve_stagers(self: &Arc<Self>) {
@@ -277,7 +295,7 @@ impl BackupService {
             standby,
             descriptor: Default::default(),
             heartbeat: Default::default(),
-            ahead: Duration::ZERO,
+            arrived_after: Timestamp::ZERO,
             kept: Vec::new(),
         }
     }
@@ -304,7 +322,7 @@ impl BackupService {
         };
         let follow = async {
             let upstream = self.upstream(tables, call).await?;
-            let outcome = tables.standby.advance(&upstream, is_final, self.now(), &meter).await;
+            let outcome = tables.standby.advance(&upstream, is_final, &|| self.now(), &meter).await;
             // The standby's heartbeat reports what stops it, so a lost report costs nothing.
             drop(archive::damage::report(&upstream.archive).await);
             outcome.map_err(OperationError::from)
@@ -341,17 +359,21 @@ impl BackupService {
         if (HEARTBEAT_DUE..HEARTBEAT_DUE * 3).contains(&age) || has_passed(read_at, now, HEARTBEAT_DUE) {
             let read = LinkStore::new(bucket.clone(), &call.hub).heartbeat(&call.owner).await?;
             let read = read.unwrap_or_default();
-            if read.at != tables.heartbeat.0.at {
-                // Of a heartbeat from the future, it is only known that the last read did not find it.
-                let at = Timestamp::from(read.at);
-                tables.ahead = if at > self.now() { at.since(read_at) } else { Duration::ZERO };
+            // One that was missing, or is older than the last, may have been written long ago.
+            let last = Timestamp::from(tables.heartbeat.0.at);
+            if last > Timestamp::ZERO && Timestamp::from(read.at) > last {
+                tables.arrived_after = read_at;
             }
             tables.heartbeat = (read, now);
         }
-        let heartbeat =
-            Some(tables.heartbeat.0.earlier_by(tables.ahead)).filter(|it| it.archive == call.archive);
+        let heartbeat = Some(tables.heartbeat.0.clone()).filter(|it| it.archive == call.archive);
         let set = self.table_set(call, tables.descriptor.0.clone());
-        Ok(Upstream { archive: archive_of(&set, bucket), set, heartbeat: heartbeat.unwrap_or_default() })
+        Ok(Upstream {
+            archive: archive_of(&set, bucket),
+            set,
+            heartbeat: heartbeat.unwrap_or_default(),
+            arrived_after: tables.arrived_after,
+        })
     }
 
     async fn promote_tables(
@@ -448,6 +470,7 @@ fn report(standby: &mut Standby, is_final: bool, outcome: Result<(), OperationEr
         held: cut.ok().flatten(),
         descriptor,
         is_done,
+        is_owner_ahead: standby.is_owner_ahead(),
         error: error.unwrap_or_default(),
         ..Report::default()
     }
@@ -464,4 +487,23 @@ fn held_descriptor(standby: &Standby, call: &Call) -> Option<Descriptor> {
 
 fn archive_of(TableSet { descriptor, .. }: &TableSet, bucket: Bucket) -> Archive {
     Archive::new(bucket, descriptor.archive.clone(), descriptor.lineage, descriptor.hub.partitions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_has_seen_the_owners_clock_ahead_limits_the_others_while_it_follows() {
+        let at = |second| {
+            let cut =
+                Some(StandbyCut { through: vec![Timestamp::new(second, 0).into()], ..StandbyCut::default() });
+            Report { held: cut.clone(), cut, ..Report::default() }
+        };
+        for (is_owner_ahead, error, expected) in [(true, "", 20), (false, "", 60), (true, "stopped", 60)] {
+            let other = Report { is_owner_ahead, error: error.to_owned(), ..at(20) };
+            let cut = best_cut(&cap_times([(1, other), (2, at(60))].into())).unwrap();
+            assert_eq!(cut.complete_through().seconds(), expected);
+        }
+    }
 }
