@@ -34,9 +34,14 @@ pub(crate) fn workspace(command: &str) -> Program {
     }
 }
 
-/// Builds the server, the simulator and every test executable, and fixes the profile of all later commands.
-pub(super) fn tests(profile: Profile) -> Result<()> {
+/// Fixes the profile of all later commands.
+pub(super) fn select(profile: Profile) {
     PROFILE.set(profile).expect("a run builds one profile");
+}
+
+/// Selects a profile, and builds the server, the simulator and every test executable.
+pub(super) fn tests(profile: Profile) -> Result<()> {
+    select(profile);
     workspace("test").args(&["--no-run", "--lib", "--bins", "--test=*"]).succeed()
 }
 
