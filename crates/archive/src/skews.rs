@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use engine::partition::maintenance::ClockSkew;
 use engine::time::Timestamp;
 
 use crate::{Archive, Error, time_pairs};
@@ -55,6 +56,18 @@ impl Skew {
     /// Adds it to an archive.
     pub async fn record(self, archive: &Archive) -> Result<(), Error> {
         time_pairs::add(archive, FOLDER, [self.log, self.clock]).await
+    }
+}
+
+impl From<ClockSkew> for Skew {
+    fn from(ClockSkew { log, clock }: ClockSkew) -> Self {
+        Self { log: log.into(), clock: clock.into() }
+    }
+}
+
+impl From<Skew> for ClockSkew {
+    fn from(Skew { log, clock }: Skew) -> Self {
+        Self { log: log.into(), clock: clock.into() }
     }
 }
 

@@ -65,7 +65,8 @@ pub trait Host {
     fn freeze_if_stale(&self, _url: &str) -> impl Future<Output = Result<(), OperationError>> {
         std::future::ready(Ok(()))
     }
-    /// Records a [restart](archive::restarts) or a [skew](archive::skews). It precedes every upload.
+    /// Records a [restart](archive::restarts) or a [skew](archive::skews). It precedes every upload, and
+    /// removes the skews from the progress.
     fn record_caveats(
         &self,
         _archive: &Archive,
@@ -237,6 +238,10 @@ impl<'a, H: Host> Uploader<'a, H> {
             let (status, entries) = self.host.retained(self.segment_bytes).await?;
             let status = self.current(status)?;
             let (partition, progress) = (self.partition.0, &status.state.progress);
+            if !progress.skews.is_empty() {
+                self.host.record_caveats(archive, &status).await?;
+                continue;
+            }
             if writer::needs_run(progress, status.first_retained) {
                 self.start_run(archive, &status, progress).await?;
                 continue;

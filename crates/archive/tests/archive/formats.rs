@@ -134,6 +134,7 @@ fn maintenance_entries_and_their_rows_keep_their_bytes() {
         error: "failed".into(),
         is_forked: true,
         failed_barrier: 14,
+        skews: Vec::new(),
     };
     let commands = [
         Command::RaiseEpoch(RaiseEpoch { lineage: 1, lease: 1, partitions: 2, ..RaiseEpoch::default() }),

@@ -2,9 +2,10 @@
 
 use engine::catalog::backup::BackupConfig;
 use engine::partition::maintenance::{
-    self, AdoptLineage, ArchiveProgress, Barrier, ChannelRepair, Maintenance, Operation, ParkedId,
+    self, AdoptLineage, ArchiveProgress, Barrier, ChannelRepair, ClockSkew, Maintenance, Operation, ParkedId,
     PeerRecovered, RecoverLineage, ResolveParked, Sequences,
 };
+use engine::time::Timestamp;
 
 use crate::catalog::{Line, numbers};
 use crate::support::Machine;
@@ -28,6 +29,10 @@ pub(crate) fn operation(line: &str) -> Operation {
         "progress" => Operation::Progress(ArchiveProgress {
             version: line.number("version"),
             upto: line.number("upto"),
+            skews: Vec::from_iter(numbers(&line.value("skew")).first_chunk().map(|pair: &[u64; 2]| {
+                let [log, clock] = pair.map(|it| Timestamp::new(it.cast_signed(), 0).into());
+                ClockSkew { log, clock }
+            })),
             ..ArchiveProgress::default()
         }),
         "barrier" => Operation::Barrier(Barrier { snapshot: line.value("snapshot") == "yes" }),

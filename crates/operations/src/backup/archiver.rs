@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use archive::frontier::{Frontier, Mark};
 use archive::objects::LogEntry;
-use archive::skews::Skew;
 use archive::writer::{self, Snapshot};
 use archive::{Archive, Error};
 use engine::catalog::backup::BackupConfig;
 use engine::id::{NodeId, PartitionId};
-use engine::partition::command::Moment;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
 use engine::time::Timestamp;
@@ -28,6 +26,7 @@ use runtime::tasks::propagate_panic;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::clock_watch::{ClockWatch, Seen};
 use super::disks::DiskCheck;
 use super::events::FeedReporter;
 use super::history::fork_error;
@@ -35,7 +34,7 @@ use super::{BackupService, off_runtime};
 
 /// The longest upload interval of a linked hub, which bounds its standby's lag.
 const LINKED_INTERVAL: Duration = Duration::from_secs(1);
-const CLOCK_CHECK_WAIT: Duration = Duration::from_secs(1);
+const CLOCK_POLL: Duration = Duration::from_secs(1);
 const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
 
 pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
@@ -66,14 +65,7 @@ struct Leader {
     answered: watch::Sender<Vec<NodeId>>,
     /// The last one in this leadership and configuration.
     disk_check: watch::Sender<Option<DiskCheck>>,
-    skews: watch::Sender<Skews>,
-}
-
-/// The differences between log time and the clock that a leader has seen, also while its store was down.
-#[derive(Default)]
-struct Skews {
-    last: Option<Skew>,
-    unrecorded: Vec<Skew>,
+    skews: watch::Sender<Seen>,
 }
 
 impl Leader {
@@ -87,6 +79,7 @@ impl Leader {
                 _changed = signals.wait_for(|it| it.backup != Some(generation)) => {}
                 () = archiving => {}
                 () = Box::pin(self.report_regularly()) => {}
+                () = Box::pin(self.watch_clock()) => {}
             }
         }
     }
@@ -110,21 +103,18 @@ impl Leader {
         oldest.into_iter().chain(status.exposed_by_clock(now)).min()
     }
 
-    /// Notes a difference between log time and the clock, unless it is what remains of the last one.
-    async fn check_clock(&self, local: &MaintenanceStatus) -> Result<(), Unavailable> {
-        let before = self.service.now();
-        let new = |log: Moment| {
-            let skew = Skew::between(before, log.into(), self.service.now());
-            skew.filter(|it| self.skews.borrow().last.is_none_or(|last| !last.explains(*it)))
-        };
-        if new(local.now).is_some() {
-            // A status has the time of the partition's last step, which the first read renews.
-            self.read(self.partition).await?;
-            if let Some(skew) = new(self.read(self.partition).await?.now) {
-                self.skews.send_modify(|it| it.unrecorded.push(*it.last.insert(skew)));
+    fn clock(&self) -> ClockWatch<'_> {
+        ClockWatch { node: &self.service.node, hub: &self.hub, partition: self.partition, seen: &self.skews }
+    }
+
+    /// Runs beside the uploads and the reports, which may hang.
+    async fn watch_clock(&self) {
+        loop {
+            if let Ok(status) = self.local_status().await {
+                drop(self.clock().replicate(&status).await);
             }
+            tokio::time::sleep(CLOCK_POLL).await;
         }
-        Ok(())
     }
 
     /// Updates metrics and health independently of uploads, which may hang.
@@ -146,7 +136,6 @@ impl Leader {
                     }
                 }
                 feed.report(node, &self.hub, problem).await;
-                drop(tokio::time::timeout(CLOCK_CHECK_WAIT, Box::pin(self.check_clock(&status))).await);
             }
             tokio::time::sleep(config.interval.min(Duration::from_secs(1))).await;
         }
@@ -163,7 +152,7 @@ impl Leader {
         }
         // At most one. It runs beside the log upload, so that a long snapshot does not raise the RPO.
         let (mut snapshots, mut has_new_snapshot) = (JoinSet::new(), false);
-        let mut ticks = tokio::time::interval(interval);
+        let (mut ticks, mut skews) = (tokio::time::interval(interval), self.skews.subscribe());
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -176,6 +165,7 @@ impl Leader {
                     uploader.renew_head();
                 },
                 Ok(()) = signals.changed() => {}
+                Ok(()) = skews.changed() => {}
             }
             let answered = self.answered.borrow().clone();
             let contact = self.service.stores.new_contacts(&answered);
@@ -298,13 +288,8 @@ impl Host for Leader {
         let (partition, last) = ((self.hub.id(), self.partition), *self.disk_check.borrow());
         let check = Box::pin(DiskCheck::run(&self.service.node, partition, (archive, status), last)).await?;
         self.disk_check.send_replace(Some(check));
-        Box::pin(self.check_clock(status)).await?;
-        let unrecorded = self.skews.borrow().unrecorded.clone();
-        for skew in unrecorded {
-            skew.record(archive).await?;
-            self.skews.send_modify(|it| it.unrecorded.retain(|other| *other != skew));
-        }
-        Ok(())
+        // The round's status may precede the commit of a former leader's last entries.
+        Box::pin(self.clock().upload(archive, &self.local_status().await?)).await
     }
 
     fn hub_created(&self) -> Option<Timestamp> {

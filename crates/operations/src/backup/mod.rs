@@ -7,6 +7,7 @@
 mod archiver;
 mod blocking;
 mod caveats;
+mod clock_watch;
 mod coordinator;
 mod diff;
 mod disks;

@@ -123,4 +123,23 @@ pub struct ArchiveProgress {
     /// The last barrier when `error` was recorded. A caller who waits at a later one expects another attempt.
     #[prost(uint64, tag = "14")]
     pub failed_barrier: u64,
+    /// Those that the archive does not record yet. Empty before cluster version [`ClockSkew::SINCE`].
+    #[prost(message, repeated, tag = "15")]
+    pub skews: Vec<ClockSkew>,
+}
+
+/// A difference between log time and a leader's clock.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct ClockSkew {
+    /// Log time.
+    #[prost(message, required, tag = "1")]
+    pub log: Moment,
+    /// The clock at the same moment.
+    #[prost(message, required, tag = "2")]
+    pub clock: Moment,
+}
+
+impl ClockSkew {
+    /// The first cluster version whose replicas all store it.
+    pub const SINCE: u32 = 6;
 }

@@ -9,7 +9,7 @@ mod inspect;
 mod parked;
 
 pub use channels::{ChannelRepair, Cursors, PeerRecovered, RecoverLineage, Sequences, cursors, peer_lineage};
-pub use command::{AdoptLineage, ArchiveProgress, Barrier, Maintain, Operation};
+pub use command::{AdoptLineage, ArchiveProgress, Barrier, ClockSkew, Maintain, Operation};
 pub use inspect::{Channel, EntryHeader, OverdueTimer, channel, is_in_digest, overdue_timers};
 pub(crate) use parked::{PARKED, ParkedRow};
 pub use parked::{ParkedId, ParkedMessage, ResolveParked, parked_messages};

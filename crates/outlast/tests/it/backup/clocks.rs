@@ -47,9 +47,25 @@ fn a_plan_warns_while_log_time_differs_from_the_clock_and_the_rpo_still_grows() 
 }
 
 #[test]
+fn a_clock_change_during_a_store_outage_is_reported_after_a_restart() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let mut server = start_at(&bucket, &scratch, "-3600");
+    back_up(&server, 1, "s3://bucket");
+    bucket.deny("data", &["put "]);
+    set_clock(&scratch, "+0");
+    start(&server, "orders", "late");
+    server.says("times differ from the clock");
+    server.kill_and_restart();
+    bucket.deny("data", &[]);
+    create(&server, "orders");
+    let listed = run(&server, "backup list orders").to_string();
+    assert!(listed.contains("behind the clock"), "{listed}");
+}
+
+#[test]
 fn an_owner_whose_clock_is_ahead_does_not_hide_the_loss_of_a_failover() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
-    let (east, west) = (start_at(&bucket, &scratch, "+3600"), start_on(&bucket, &scratch, "west", &[]));
+    let (east, mut west) = (start_at(&bucket, &scratch, "+10"), start_on(&bucket, &scratch, "west", &[]));
     back_up(&east, 1, "s3://bucket");
     run(&west, "link create orders --from s3://bucket");
     wait_until_ready(&west, "standby");
@@ -57,6 +73,12 @@ fn an_owner_whose_clock_is_ahead_does_not_hide_the_loss_of_a_failover() {
     start(&east, "orders", "lost");
     let lost = Timestamp::now();
     east.kill();
+    let has_passed = |it: &Value| {
+        it["peer_seen_at"].as_str().is_some_and(|at| at.parse::<Timestamp>().unwrap() < Timestamp::now())
+    };
+    west.poll_json(&words("link status orders"), has_passed);
+    west.kill_and_restart();
+    west.poll_json(&words("link status orders"), |it| it["complete_through"].is_string());
     for command in ["link status orders", "link failover orders --dry-run", "link failover orders --yes"] {
         let report = run(&west, command);
         let through: Timestamp = report["complete_through"].as_str().expect("a time").parse().unwrap();
