@@ -6,11 +6,8 @@ use engine::partition::maintenance::{Barrier, Operation};
 use super::readers::{CATCH_UP_WITHIN, Stop, checked_cut, pinned, stage};
 use super::tasks::Run;
 use crate::checkers::backup::Violation::BackupCatchesUp;
-use crate::cluster::queue::{MS, Micros};
+use crate::cluster::queue::MS;
 use crate::violation::Violation;
-
-/// A snapshot needs a checkpoint. After a full disk that waits for the checkpoint interval, which is at most 20 s here.
-const HEALED_WITHIN: Micros = CATCH_UP_WITHIN + 20_000 * MS;
 
 /// What is listed after the loss still restores, and the leader makes the rest restorable again on its own.
 pub(super) async fn archive_heals(run: &Run) -> Result<(), Violation> {
@@ -20,7 +17,7 @@ pub(super) async fn archive_heals(run: &Run) -> Result<(), Violation> {
     }
     let newest = async { checked_cut(run, &mut Timeline::load(&run.archive).await?, None).await };
     let Some(before) = pinned(run, newest).await? else { return Ok(()) };
-    let (lost, deadline) = (lose_object(run, &before), run.now() + HEALED_WITHIN);
+    let (lost, deadline) = (lose_object(run, &before), run.now() + CATCH_UP_WITHIN);
     let restore = async || {
         let mut timeline = Timeline::load(&run.archive).await?;
         let last = timeline.ranges().await?.pop().ok_or(Stop::Retry)?;

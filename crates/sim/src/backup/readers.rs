@@ -20,7 +20,8 @@ use crate::cluster::process::{staged_path, tables_options};
 use crate::cluster::queue::{MS, Micros};
 use crate::violation::Violation;
 
-pub(super) const CATCH_UP_WITHIN: Micros = 5_000 * MS;
+/// A snapshot needs a checkpoint. After a full disk that waits for the checkpoint interval, which is at most 20 s here.
+pub(super) const CATCH_UP_WITHIN: Micros = 25_000 * MS;
 
 /// Why a reader stopped.
 pub(super) enum Stop {
