@@ -168,7 +168,7 @@ fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Fail
     omissions::print("Incomplete: an unknown number of requests is missing", &receipt.unknown, global)?;
     receipt.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
     if receipt.unknown.is_empty() {
-        global.hint(&format!("the backup is complete through {}", receipt.archived_through));
+        global.hint(&format!("the replay window is complete through {}", receipt.archived_through));
     }
     if receipt.other_kinds > 0 {
         global.hint(&format!(
