@@ -32,9 +32,9 @@ pub struct Heartbeat {
     /// Owner only: since when the newest of the disks that have sent its heartbeats has been in place.
     #[prost(message, optional, tag = "8")]
     pub disk_since: Option<Moment>,
-    /// Owner only: whether the times of its entries are ahead of its clock.
+    /// Owner only: whether log time and its clock differ, so that either may be ahead.
     #[prost(bool, tag = "9")]
-    pub is_log_ahead: bool,
+    pub is_skewed: bool,
 }
 
 impl Heartbeat {

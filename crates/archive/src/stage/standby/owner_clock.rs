@@ -38,7 +38,7 @@ impl Standby {
     }
 
     pub(super) fn check_heartbeat(&mut self, heartbeat: &Heartbeat, now: Timestamp) -> Result<(), Error> {
-        self.seen_ahead = heartbeat.is_log_ahead.then_some(now).or(self.seen_ahead);
+        self.seen_ahead = heartbeat.is_skewed.then_some(now).or(self.seen_ahead);
         self.check_time(heartbeat.at.into(), now)
     }
 

@@ -9,6 +9,7 @@ use archive::link::{
     Failure, Heartbeat, Host, HubState, Loss, Member, Record, StandbyCut, Transfer, frozen_by,
 };
 use archive::objects::{Claim, Descriptor};
+use archive::skews::Skew;
 use engine::catalog::backup::{CutPoint, LinkRow, LinkStep, Origin, Promotion};
 use engine::catalog::{CreateHub, HubView, NodeState};
 use engine::partition::feed::Lifecycle;
@@ -165,8 +166,13 @@ impl Host for NodeHost<'_> {
 
     async fn inspect(&self) -> Result<HubState, Failure> {
         let ((view, hub), at) = (self.hub().await?, self.now());
-        let (partitions, archive) =
+        let differs = |log: Timestamp| Skew::between(at, log, self.now()).is_some();
+        let (mut partitions, archive) =
             (hub.maintenance_of_all().await.map_err(OperationError::from)?, view.backup.archive.clone());
+        // A status has the time of the partition's last step, which the first read renews.
+        if partitions.iter().any(|it| differs(it.now.into())) {
+            partitions = hub.maintenance_of_all().await.map_err(OperationError::from)?;
+        }
         refuse_fork(&partitions)?;
         let is_current =
             partitions.iter().all(|it| it.state.is_archiving() && it.state.config.archive == archive);
@@ -187,7 +193,7 @@ impl Host for NodeHost<'_> {
         let before = |since: Timestamp| since.minus(Duration::from_millis(1)).min(at);
         let exposed = reported().map(|it| it.exposed_by_clock(at).filter(|_| !it.is_ahead_of(self.now())));
         let archived_through = exposed.map(|it| it.map_or(Timestamp::ZERO, before).into()).collect();
-        let is_log_ahead = reported().any(|it| it.is_ahead_of(self.now()));
+        let is_skewed = reported().any(|it| differs(it.now.into()));
         Ok(HubState {
             freezes: partitions.into_iter().flat_map(|it| it.state.freezes).collect(),
             heartbeat: Heartbeat {
@@ -196,7 +202,7 @@ impl Host for NodeHost<'_> {
                 indexes,
                 archived,
                 archived_through,
-                is_log_ahead,
+                is_skewed,
                 disk_since: Some(self.service.node.continuity().since),
                 ..Heartbeat::default()
             },

@@ -106,6 +106,12 @@ async fn check_history(bucket: &Bucket, hub: &str, record: &Record) -> Result<()
 pub(super) fn plan_of(link: &Link, source: &str, cut: &StandbyCut, seen: Option<Timestamp>) -> FailoverPlan {
     let (hub, record) = (&link.row.hub, &link.record);
     let identity = format!("{hub} {} {} {source}", record.owner.cluster, record.lineage);
+    let mut warnings =
+        vec!["Activities whose results are lost run again, and overdue timers fire.".to_owned()];
+    if report::known(cut.complete_through()).is_none() {
+        let cause = "The owner's clock is unreliable, so the age of this copy is unknown and shown as 1970.";
+        warnings.push(format!("{cause} The failover keeps every write that the standby has received."));
+    }
     FailoverPlan {
         schema: SCHEMA,
         hub: hub.clone(),
@@ -115,7 +121,7 @@ pub(super) fn plan_of(link: &Link, source: &str, cut: &StandbyCut, seen: Option<
         complete_through: show_time(cut.complete_through()),
         lease_wait_ms: None,
         partitions: report::partitions(cut),
-        warnings: vec!["Activities whose results are lost run again, and overdue timers fire.".to_owned()],
+        warnings,
     }
 }
 

@@ -29,6 +29,11 @@ const FOREIGN_REPORT: &str =
     "Another copy of this cluster reported the loss. This one may hold requests that are not listed.";
 const RECEIPT_WAIT: Duration = Duration::from_secs(20);
 
+/// A standby that distrusts the owner's clock has no time until it has seen a heartbeat arrive.
+pub(super) fn known(through: Timestamp) -> Option<Timestamp> {
+    Some(through).filter(|at| *at > Timestamp::ZERO)
+}
+
 pub(super) fn partitions(cut: &StandbyCut) -> Vec<LinkPartition> {
     let points = (0..).zip(&cut.indexes).zip(&cut.through);
     points
@@ -86,7 +91,9 @@ fn summary(link: &Link, transfer: &Transfer) -> LinkReceipt {
         by: transfer.by.clone(),
         at: show_time(transfer.at.into()),
         pause_ms: pause.map(|(resumed, frozen)| millis(Timestamp::from(resumed).since(frozen.into()))),
-        complete_through: transfer.is_failover().then(|| show_time(transfer.cut.complete_through())),
+        complete_through: known(transfer.cut.complete_through())
+            .filter(|_| transfer.is_failover())
+            .map(show_time),
         complete,
         scope: (complete && transfer.is_failover()).then(|| scope(&link.row.hub, transfer)),
         lost: transfer.reported(),
@@ -253,6 +260,7 @@ impl BackupService {
             through =
                 through.max(indexes.iter().enumerate().map(|(at, index)| owner.confirms(at, *index)).min());
         }
+        let through = through.and_then(known);
         let (lag, problem) = (through.map(|at| now.since(at)), recorded(&row.problem).or(problem));
         let hub = link.view.as_ref().filter(|_| link.is_owner()).and_then(|it| self.node.open_hub_of(it.id));
         let is_closed = hub.is_some_and(|hub| !hub.gate().is_open());

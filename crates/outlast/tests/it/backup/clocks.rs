@@ -62,26 +62,54 @@ fn a_clock_change_during_a_store_outage_is_reported_after_a_restart() {
     assert!(listed.contains("behind the clock"), "{listed}");
 }
 
-#[test]
-fn an_owner_whose_clock_is_ahead_does_not_hide_the_loss_of_a_failover() {
-    let (scratch, bucket) = (Scratch::new(), Bucket::start());
-    let (east, mut west) = (start_at(&bucket, &scratch, "+10"), start_on(&bucket, &scratch, "west", &[]));
+/// Returns the owner and the standby.
+fn link_at(bucket: &Bucket, scratch: &Scratch, offset: &str) -> (Server, Server) {
+    let (east, west) = (start_at(bucket, scratch, offset), start_on(bucket, scratch, "west", &[]));
     back_up(&east, 1, "s3://bucket");
     run(&west, "link create orders --from s3://bucket");
     wait_until_ready(&west, "standby");
+    (east, west)
+}
+
+/// Kills an owner that is 10 s ahead, and starts its stopped standby when none of its times is in the future anymore.
+fn assert_loss_is_reported(bucket: &Bucket, east: Server, mut west: Server) {
     bucket.deny("data", &["put "]);
     start(&east, "orders", "lost");
     let lost = Timestamp::now();
     east.kill();
-    let has_passed = |it: &Value| {
-        it["peer_seen_at"].as_str().is_some_and(|at| at.parse::<Timestamp>().unwrap() < Timestamp::now())
-    };
-    west.poll_json(&words("link status orders"), has_passed);
-    west.kill_and_restart();
-    west.poll_json(&words("link status orders"), |it| it["complete_through"].is_string());
-    for command in ["link status orders", "link failover orders --dry-run", "link failover orders --yes"] {
-        let report = run(&west, command);
-        let through: Timestamp = report["complete_through"].as_str().expect("a time").parse().unwrap();
-        assert!(through < lost, "{command}: {report}");
+    until_it_is(Timestamp::now, |now| now.duration_since(lost).as_secs() >= 10);
+    west.restart();
+    west.poll_json(&words("link status orders"), |it| it["entries_behind"].is_number());
+    let through =
+        |command| run(&west, command)["complete_through"].as_str().map(|it| it.parse::<Timestamp>().unwrap());
+    assert!(through("link failover orders --dry-run").unwrap() < lost);
+    for command in ["link status orders", "link failover orders --yes"] {
+        let at = through(command);
+        assert!(at.is_none_or(|at| Timestamp::UNIX_EPOCH < at && at < lost), "{command}: {at:?}, {lost}");
     }
+}
+
+#[test]
+fn an_owner_whose_clock_is_ahead_does_not_hide_the_loss_of_a_failover() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let (east, mut west) = link_at(&bucket, &scratch, "+10");
+    west.stop();
+    assert_loss_is_reported(&bucket, east, west);
+}
+
+#[test]
+fn an_owner_reports_a_clock_change_that_its_standby_has_missed() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let (east, mut west) = link_at(&bucket, &scratch, "+0");
+    west.stop();
+    set_clock(&scratch, "+10");
+    let heartbeats = || Vec::from_iter(bucket.keys().into_iter().filter(|key| key.contains("/heartbeats/")));
+    // The first one may have been on its way.
+    for _ in 0..2 {
+        for key in heartbeats() {
+            bucket.lose(&key);
+        }
+        until_it_is(heartbeats, |keys| !keys.is_empty());
+    }
+    assert_loss_is_reported(&bucket, east, west);
 }

@@ -95,7 +95,7 @@ impl Store {
         self.state.lock().unwrap().objects.keys().cloned().collect()
     }
 
-    pub(super) fn lose(&self, key: &str) {
+    pub(crate) fn lose(&self, key: &str) {
         self.state.lock().unwrap().objects.remove(key);
     }
 
