@@ -15,9 +15,13 @@ pub(crate) fn run(options: &[String]) -> Result<()> {
         empty_directory(std::env::temp_dir().join(format!("outlast-install-{}", std::process::id())))?;
     let url = format!("file://{}", root().canonicalize().context("find the repository")?.display());
     let commit = program("git").args(&["rev-parse", "HEAD"]).output()?;
+    // Cargo assumes that the files of a Git checkout never change, and would reuse the crates of another commit.
+    let builds = target().join("install");
+    let profile = if options.iter().any(|it| it == "--debug") { "dev" } else { "release" };
+    cargo(&["clean", "--workspace", "--profile", profile]).env("CARGO_TARGET_DIR", &builds).succeed()?;
     cargo(&["install", "--locked", "--git", &url, "--rev", commit.trim(), "outlast", "--root", "cargo"])
         .args(options)
-        .env("CARGO_TARGET_DIR", target())
+        .env("CARGO_TARGET_DIR", builds)
         .directory(&scratch)
         .succeed()?;
 
