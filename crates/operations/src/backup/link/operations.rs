@@ -57,9 +57,16 @@ async fn find_source(
     live.pop().ok_or_else(|| unreadable.into_values().next().unwrap_or(Error::NoRestorePoint(none)).into())
 }
 
-async fn history_of(bucket: &Bucket, hub: &str, record: &Record) -> Result<History, Error> {
-    let (histories, archive) = (Histories::load(bucket, hub).await?, &record.archive);
-    histories.of_archive(archive).cloned().ok_or_else(|| Error::Missing(format!("archives/{archive}")))
+fn history_of<'a>(histories: &'a Histories, Record { archive, .. }: &Record) -> Result<&'a History, Error> {
+    histories.of_archive(archive).ok_or_else(|| Error::Missing(format!("archives/{archive}")))
+}
+
+/// Whether the name now belongs to a hub that does not read the link, as after a recovery from an outdated catalog.
+fn continues_unlinked(histories: &Histories, record: &Record) -> bool {
+    let head = histories.of_archive(&record.archive).and_then(|it| it.after(&record.archive).last());
+    head.filter(|it| !it.cause().is_end() && it.cluster != record.standby.cluster)
+        .and_then(|it| histories.archives.get(&it.archive))
+        .is_some_and(|(_, it)| !record.is_owned_by(&it.cluster, it.lineage))
 }
 
 /// Sets the record's archive to the owner's newest restorable one in this store. Returns whether that is another.
@@ -89,7 +96,8 @@ pub(super) async fn advance_archive(bucket: &Bucket, hub: &str, record: &mut Rec
 
 /// Fails if the hub's history names an owner that a failover would not stop.
 async fn check_history(bucket: &Bucket, hub: &str, record: &Record) -> Result<(), OperationError> {
-    let history = history_of(bucket, hub, record).await?;
+    let histories = Histories::load(bucket, hub).await?;
+    let history = history_of(&histories, record)?;
     if history.is_taken_over_since(&record.archive) {
         return Err(OperationError::Superseded(hub.to_owned()));
     }
@@ -97,6 +105,12 @@ async fn check_history(bucket: &Bucket, hub: &str, record: &Record) -> Result<()
         return Err(refused(format!(
             "the owner has left the link and this store, so a failover would not stop it; follow it with \
              `outlast link create {hub} --from URL`, or restore the hub from its newest backup"
+        )));
+    }
+    if continues_unlinked(&histories, record) {
+        return Err(refused(format!(
+            "the owner has recovered or replaced the task hub outside this link, so a failover would not stop it; run \
+             `outlast link delete {hub}` here, then create the link again or restore the hub from its backup"
         )));
     }
     Ok(())
@@ -248,9 +262,10 @@ impl BackupService {
                 return Ok(live);
             }
             let ended = live.next(State::Ended);
-            if !history_of(bucket, hub, &live).await?.is_taken_over_since(&live.archive)
-                || !store.append(&ended).await?
-            {
+            let histories = Histories::load(bucket, hub).await?;
+            let is_obsolete = history_of(&histories, &live)?.is_taken_over_since(&live.archive)
+                || continues_unlinked(&histories, &live);
+            if !is_obsolete || !store.append(&ended).await? {
                 return Err(refused(format!(
                     "task hub {hub:?} already has a standby ({}); run `outlast link delete {hub}` on its owner first",
                     live.standby.address

@@ -37,6 +37,10 @@ impl World {
     }
 
     pub(super) fn link(&mut self) {
+        // A link that was deleted without its store ends there only with the fence.
+        self.store.set_fault(None);
+        self.wait_for_fence();
+        self.store.set_fault(self.fault);
         let mut cluster = self.new_cluster();
         cluster.start();
         self.standby = Some(Standby { cluster, unreported: None });
@@ -48,14 +52,27 @@ impl World {
         self.must("link create", &|_| standby.send(&format!("PUT {LINK}"), &request));
     }
 
-    /// A standby reaches the live branch without help, and never accepts a write.
+    /// A standby reaches the live branch or refuses to fail over, and never accepts a write.
     pub(super) fn check_standby(&mut self) {
         let Some(Standby { cluster, unreported: None }) = &self.standby else { return };
         let (standby, since) = (cluster.client(), self.history.live().live.start);
         self.assert_refuses(&standby, "the standby");
-        standby.wait_for(LINK, &|it| {
+        let is_current = |it: &Value| {
             it["role"] == "standby" && it["state"] == "ready" && time(&it["complete_through"]) >= since
-        });
+        };
+        // A cluster that was recovered with an earlier hub of that name is not part of the link.
+        let is_orphaned = || {
+            let plan = || standby.send(&format!("GET {LINK}/failover"), &Value::Null);
+            items(&self.owner.client().get("links")["links"]).is_empty()
+                && plan().is_err_and(|it| it.to_string().contains("outside this link"))
+        };
+        if !is_current(&standby.wait_for(LINK, &|it| is_current(it) || is_orphaned())) {
+            self.note("  the link is created again".to_owned());
+            call_once(&standby, &format!("DELETE {LINK}"), &Value::Null, 404).unwrap();
+            standby.wait_for("links", &|it| items(&it["links"]).is_empty());
+            self.join();
+            standby.wait_for(LINK, &is_current);
+        }
     }
 
     fn swap_roles(&mut self) {
