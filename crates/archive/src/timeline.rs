@@ -120,10 +120,30 @@ impl Timeline {
             None => None,
         };
         if let Some(cut) = fallback {
-            return Ok(cut);
+            return Box::pin(self.extend_to_gaps(cut)).await;
         }
         let damage = self.damage().await?.first().map(|error| format!(" ({error})"));
         Err(Error::NoRestorePoint(explain(at, &ranges) + &damage.unwrap_or_default()))
+    }
+
+    /// Adds what each partition has archived before its next gap, so that a new gap takes nothing from the newest cut.
+    ///
+    /// A cut before damage stays as it is, because the intact partitions could be days ahead.
+    async fn extend_to_gaps(&mut self, cut: Cut) -> Result<Cut, Error> {
+        let mut bounds = Vec::new();
+        for (log, point) in self.logs.iter_mut().zip(&cut.points) {
+            let spans = log.spans(0).await?;
+            if !log.damage(point.snapshot).await?.is_empty() {
+                return Ok(cut);
+            }
+            let span = spans.iter().find(|it| (it.start.index..=it.end).contains(&point.index));
+            bounds.push(span.map_or(point.index, |it| it.end));
+        }
+        match self.cut_within(&bounds).await {
+            Ok(Some(Cut { points, .. })) => Ok(Cut { points, ..cut }),
+            Err(error) if !error.is_damage() => Err(error),
+            Ok(None) | Err(_) => Ok(cut),
+        }
     }
 
     /// The newest cut that goes no further than these indexes, unless it would have to move back across a gap.

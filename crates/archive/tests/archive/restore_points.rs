@@ -26,6 +26,17 @@ fn idle_time_before_a_gap_stays_restorable() {
 }
 
 #[test]
+fn a_gap_without_a_snapshot_takes_nothing_from_the_newest_cut() {
+    for skipping in 0..2 {
+        let (store, mut leaders) = hub::<2>();
+        let expected = [leaders[0].work(20).upload().state(), leaders[1].work(30).upload().state()];
+        assert_eq!(store.restore(None).unwrap(), expected);
+        leaders[skipping].work(60).start_run(70).work(70).upload();
+        assert_eq!(store.restore(None).unwrap(), expected);
+    }
+}
+
+#[test]
 fn uploading_old_entries_does_not_undo_a_heartbeat() {
     let (store, [mut leader]) = hub();
     leader.work(11).heartbeat(50).upload();
