@@ -18,6 +18,7 @@ use crate::backup::ObjectStores;
 
 /// How long one location has to answer.
 const STORE_WAIT: Duration = Duration::from_secs(8);
+const ELSEWHERE: &str = "before you use the hub, check the new location for later writes and for a new owner";
 
 /// Opens the location with a URL.
 type Connect<'a> = &'a (dyn Fn(&str) -> Result<Bucket, OperationError> + Sync);
@@ -199,11 +200,17 @@ impl Recovered {
                 format!("outlast hub delete {hub}"),
             )
         } else if known == Some(archive) {
-            omission(format!("the backup of task hub {name:?} was disabled or moved at {at}"), list)
+            omission(
+                format!("the backup of task hub {name:?} was disabled or moved at {at}; {ELSEWHERE}"),
+                list,
+            )
         } else {
-            let problem = format!(
+            let mut problem = format!(
                 "task hub {name:?} has a newer archive {archive} ({cause} at {at}), whose writes the survivors lack"
             );
+            if last.cause() == Cause::Detached {
+                problem = format!("{problem}. Its backup was then disabled or moved; {ELSEWHERE}");
+            }
             let replay =
                 kept.map(|_| format!("outlast backup replay {hub} --archive {}", shell_word(archive)));
             omission(problem, replay.unwrap_or_else(|| self.restore(name, url, archive)))

@@ -33,7 +33,7 @@ impl ObjectStores {
         Ok(Histories::load_with(&bucket, hub, &self.hub_names).await?)
     }
 
-    async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
+    pub(super) async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
         let catalog = self.node.catalog();
         Ok(LocalCatalog {
             hubs: catalog.hubs().await?,

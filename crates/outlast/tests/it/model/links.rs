@@ -47,7 +47,7 @@ impl World {
         self.join();
     }
 
-    fn join(&mut self) {
+    pub(super) fn join(&mut self) {
         let (standby, request) = (self.standby().cluster.client(), json!({"from": self.url()}));
         self.must("link create", &|_| standby.send(&format!("PUT {LINK}"), &request));
     }

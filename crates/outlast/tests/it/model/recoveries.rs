@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::client::{items, text, time};
+use super::client::{Client, items, text, time};
 use super::history::Ids;
-use super::plan::Topology;
+use super::plan::{Operation, Step, Topology};
 use super::store::Fault;
 use super::world::{Rival, RivalKind, World};
 use crate::until::until_with_backoff;
@@ -107,6 +107,23 @@ impl World {
                 self.replace_from(&json!({"from": self.url(), "archive": self.history.live().archive}));
             self.thaw(state);
         }
+        self.follow_missed_move();
+    }
+
+    /// A survivor that has missed a link and its move backs up to the old store, and ends the link in the new one.
+    fn follow_missed_move(&mut self) {
+        let client = self.owner.client();
+        let url = client.get("hubs/orders/backup")["hubs"][0]["url"].take();
+        if url != self.url() && items(&client.get("links")["links"]).is_empty() {
+            self.end_fault();
+            text(&url).trim_start_matches("s3://").clone_into(&mut self.bucket);
+            self.history.branches.iter_mut().for_each(|it| it.created.clear());
+            if let Some(standby) = &self.standby {
+                standby.cluster.client().wait_for("links", &|it| items(&it["links"]).is_empty());
+                self.back_up("");
+                self.join();
+            }
+        }
     }
 
     /// Checks the receipt of the hub's running recovery. Then it keeps what survived, or restores the latest backup.
@@ -152,7 +169,8 @@ impl World {
         let backed_up = if is_complete { survived.backed_up } else { Timestamp::MIN };
         survived.assert_state("the recovered hub", state, backed_up, Timestamp::MAX);
         if survived.archive != live.archive {
-            let is_named = receipt["missed"].to_string().contains(&live.archive);
+            let missed = receipt["missed"].to_string();
+            let is_named = missed.contains(&live.archive) || missed.contains("check the new location");
             return assert!(is_named, "the receipt omits the newer archive {}: {receipt}", live.archive);
         }
         for id in &live.acknowledged() - state {
@@ -171,4 +189,46 @@ impl World {
 
 fn is_running(recovery: &Value) -> bool {
     recovery["stage"] != "done" && recovery["stage"] != "superseded"
+}
+
+/// Recovers the first owner from a node that was down during these operations. Returns it and the other cluster.
+fn recover_after(world: &mut World, operations: &[Operation]) -> (Client, Client) {
+    world.lose_node();
+    let (first, stale) =
+        (world.owner.name.clone(), world.owner.nodes.iter().position(|it| it.process.is_none()));
+    for operation in operations.iter().copied() {
+        world.run(Step { operation, fault: None, seed: 0 });
+        world.check_standby();
+    }
+    let mut clusters = [&mut world.owner, &mut world.standby.as_mut().unwrap().cluster];
+    clusters.sort_by_key(|it| it.name != first);
+    let [old, other] = clusters;
+    old.kill();
+    let survivor = old.nodes.remove(stale.unwrap());
+    let (data, dead) = (&survivor.name, format!("{},{}", old.nodes[0].name, old.nodes[1].name));
+    let plan =
+        format!("cluster recover plan --data {data} --dead {dead} --accept-single-copy --out plan.json");
+    let plan = old.offline(&plan).unwrap();
+    assert!(plan["missed"].to_string().contains("check the new location"), "{plan}");
+    old.offline(&format!("cluster recover apply --data {data} --plan plan.json --yes")).unwrap();
+    old.nodes = vec![survivor];
+    old.start();
+    (old.client(), other.client())
+}
+
+#[test]
+fn a_survivor_ends_a_link_whose_move_it_has_missed() {
+    let mut world = World::start(0, Topology::Replicated);
+    let (_, standby) = recover_after(&mut world, &[Operation::Link, Operation::MoveBackup]);
+    standby.wait_for("links", &|it| items(&it["links"]).is_empty());
+}
+
+#[test]
+fn a_survivor_yields_to_a_failover_in_a_store_that_it_does_not_know() {
+    let mut world = World::start(0, Topology::Replicated);
+    let (survivor, _) =
+        recover_after(&mut world, &[Operation::Link, Operation::MoveBackup, Operation::FailOver]);
+    survivor
+        .wait_for("hubs/orders/backup", &|it| it["hubs"][0]["freezes"].to_string().contains("superseded"));
+    world.write();
 }
