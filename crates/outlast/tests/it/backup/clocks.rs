@@ -104,7 +104,7 @@ fn an_owner_reports_a_clock_change_that_its_standby_has_missed() {
     west.stop();
     set_clock(&scratch, "+10");
     let heartbeats = || Vec::from_iter(bucket.keys().into_iter().filter(|key| key.contains("/heartbeats/")));
-    // The first one may have been on its way.
+    // The first heartbeat may have been in flight when the clock changed.
     for _ in 0..2 {
         for key in heartbeats() {
             bucket.lose(&key);
