@@ -52,6 +52,7 @@ fn layout(holders: &[u64]) -> Layout {
         volatile: false,
         drill: 0,
         backup: Default::default(),
+        former_locations: Vec::new(),
         origin: None,
     };
     let placements = vec![placement(0, &[2, 3, 4]), placement(1, holders)];

@@ -203,6 +203,8 @@ pub struct HubView {
     pub drill: u64,
     /// Where it is backed up.
     pub backup: BackupConfig,
+    /// The other locations to which it, or a hub that it replaced, was backed up; oldest first. From cluster version 6 on.
+    pub former_locations: Vec<String>,
     /// The backup that it was restored from, if any.
     pub origin: Option<Origin>,
 }

@@ -80,6 +80,8 @@ pub struct WireHub {
     backup: Option<BackupConfig>,
     #[prost(message, optional, tag = "14")]
     origin: Option<Origin>,
+    #[prost(string, repeated, tag = "191")]
+    former_locations: Vec<String>,
 }
 
 /// The wire form of [`NodeView`].
@@ -196,6 +198,7 @@ impl From<&HubView> for WireHub {
             drill: hub.drill,
             // Replies are stored in rows, which must stay the same as in cluster version 4 for a hub without backup.
             backup: Some(hub.backup.clone()).filter(|config| config.generation > 0),
+            former_locations: hub.former_locations.clone(),
             origin: hub.origin.clone(),
         }
     }
@@ -224,6 +227,7 @@ impl WireHub {
             volatile: self.volatile,
             drill: self.drill,
             backup: self.backup.unwrap_or_default(),
+            former_locations: self.former_locations,
             origin: self.origin,
         })
     }

@@ -72,6 +72,7 @@ impl State<'_> {
             drill: self.drill_reserving(&command.name)?.map_or(0, |it| it.id),
             placed: self.place_first(hub, &command.placements)?,
             backup: None,
+            former_locations: Vec::new(),
             origin: None,
         })
     }

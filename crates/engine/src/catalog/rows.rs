@@ -140,6 +140,8 @@ pub(crate) struct HubRow {
     pub(crate) volatile: bool,
     #[prost(uint64, tag = "190")]
     pub(crate) drill: u64,
+    #[prost(string, repeated, tag = "191")]
+    pub(crate) former_locations: Vec<String>,
 }
 
 impl Row for HubRow {}
@@ -161,6 +163,7 @@ impl HubRow {
             volatile: self.volatile,
             drill: self.drill,
             backup: self.backup.clone().unwrap_or_default(),
+            former_locations: self.former_locations.clone(),
             origin: self.origin.clone(),
             replicas_target: self.target(),
             replicas_min: if self.replicas_min == 0 {

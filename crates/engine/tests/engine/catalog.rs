@@ -447,6 +447,7 @@ pub(crate) const TRANSCRIPTS: &[&str] = &[
     "rehearsal.txt",
     "forks.txt",
     "backups.txt",
+    "former-locations.txt",
     "links.txt",
     "link-without-store.txt",
     "recoveries.txt",

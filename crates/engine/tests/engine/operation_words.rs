@@ -314,6 +314,7 @@ pub(crate) fn show(machine: &Machine, subject: &str) -> String {
             let (lineage, deleted) = (it.lineage().0, it.deleted.is_some());
             format!("{} {} lineage={lineage} deleted={deleted} {:?}", it.id, it.name, it.backup)
         }),
+        "former-locations" => lines(&hubs, |it| format!("{} {:?}", it.name, it.former_locations)),
         "policies" => lines(&hubs, |it| format!("{} {:?} {:?}", it.name, it.limits, it.recovery)),
         "workers" => lines(&machine.see(leases), |it| {
             format!("hub {} last={:?} awaited={}", it.hub, it.last_worker_app, it.awaits_worker)

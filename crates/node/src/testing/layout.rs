@@ -57,6 +57,7 @@ pub fn layout() -> Layout {
         volatile: false,
         drill: 0,
         backup: Default::default(),
+        former_locations: Vec::new(),
         origin: None,
     };
     Layout {

@@ -93,6 +93,7 @@ fn hub() -> HubView {
         volatile: true,
         drill: 0,
         backup: BackupConfig { generation: 3, ..Default::default() },
+        former_locations: vec!["s3://former".to_owned()],
         origin: Some(Origin { lineage: 2, ..Default::default() }),
         id: HubId(3),
         name: "pay".to_owned(),

@@ -30,8 +30,11 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 pub const BACKUP_SINCE: u32 = 5;
 /// The cluster version that [`Origin::takeover`] and [`Origin::rehearsal`] need.
 pub const TAKEOVER_SINCE: u32 = 6;
-/// The cluster version that moving a link, a failover without the store and a [`PendingFence`] need.
+/// The cluster version that moving a link, a failover without the store, a [`PendingFence`] and a hub's former
+/// locations need.
 pub const RELOCATION_SINCE: u32 = 6;
+/// How many former backup locations a hub remembers.
+const FORMER_LOCATIONS_MAX: usize = 8;
 /// Retention period unless the operator sets another.
 pub const KEEP_DAYS: u32 = 7;
 /// Longest retention period.
@@ -219,7 +222,8 @@ impl State<'_> {
         if self.meta.backup_cluster.is_empty() {
             self.meta.backup_cluster = id(b"cluster");
         }
-        let same_store = row.backup.take().filter(|before| before.url == command.url);
+        let before = row.backup.take();
+        let same_store = before.clone().filter(|before| before.url == command.url);
         let link = same_store.as_ref().and_then(|before| before.link.clone());
         let archive = same_store.map_or_else(|| id(b"archive"), |before| before.archive);
         row.backup = Some(BackupConfig {
@@ -229,6 +233,18 @@ impl State<'_> {
             keep_days: command.keep_days,
             link,
         });
+        self.remember_location(row, before.as_ref());
+    }
+
+    /// Adds the location of `before` to the hub's former ones, and removes its current one from them.
+    fn remember_location(&self, row: &mut HubRow, before: Option<&BackupConfig>) {
+        if !self.has_cluster_version(RELOCATION_SINCE) {
+            return;
+        }
+        let (former, current) = (&mut row.former_locations, row.backup.as_ref().map(|it| &it.url));
+        former.extend(before.filter(|it| it.is_enabled()).map(|it| it.url.clone()));
+        former.retain(|it| Some(it) != current);
+        former.drain(..former.len().saturating_sub(FORMER_LOCATIONS_MAX));
     }
 
     fn next_backup_generation(&mut self) -> u64 {

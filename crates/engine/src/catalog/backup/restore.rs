@@ -130,6 +130,8 @@ impl State<'_> {
         }
         self.restored_lease(HubId(job.id), &command, &founding.adopted, replaced.as_ref())?;
         if let Some(old) = replaced {
+            row.former_locations.clone_from(&old.former_locations);
+            self.remember_location(&mut row, old.backup.as_ref());
             self.effects.push(Effect::Close(HubId(old.number)));
             self.store(&HubRow { name: job.replaced_name(), deleted: Some(self.at.into()), ..old })?;
         }

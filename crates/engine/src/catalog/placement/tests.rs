@@ -240,6 +240,7 @@ pub(super) fn hub(id: u32, survive: Survive, target: u32) -> HubView {
         volatile: false,
         drill: 0,
         backup: Default::default(),
+        former_locations: Vec::new(),
         origin: None,
     }
 }

@@ -223,6 +223,7 @@ fn hub_row(view: HubView) -> HubRow {
         placed: 0,
         placement: Some(view.placement),
         backup: Some(view.backup).filter(|it| it.generation > 0),
+        former_locations: view.former_locations,
         origin: view.origin,
         limits: Some(view.limits),
         recovery: view.recovery,
