@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use api::{HubLink, LinkRole, LinkState};
 use archive::link::Record;
-use archive::show_time;
 use engine::catalog::backup::LinkRow;
 use engine::id::PartitionId;
 use engine::partition::command::Command;
@@ -143,7 +142,7 @@ fn events(record: &Record, status: &HubLink) -> Vec<(Lifecycle, u64, String)> {
     if let Some(transfer) = record.transfers.last() {
         let moved = format!("from {} to {}, by {}", transfer.from, transfer.to, transfer.by);
         if transfer.is_failover() {
-            let since = show_time(transfer.cut.complete_through());
+            let since = super::report::show_through(&transfer.cut);
             events.push((
                 Lifecycle::LinkFailover,
                 transfer.id,

@@ -34,6 +34,11 @@ pub(super) fn known(through: Timestamp) -> Option<Timestamp> {
     Some(through).filter(|at| *at > Timestamp::ZERO)
 }
 
+/// The time of a cut, for a sentence.
+pub(super) fn show_through(cut: &StandbyCut) -> String {
+    known(cut.complete_through()).map_or_else(|| "an unknown time".to_owned(), show_time)
+}
+
 pub(super) fn partitions(cut: &StandbyCut) -> Vec<LinkPartition> {
     let points = (0..).zip(&cut.indexes).zip(&cut.through);
     points
@@ -57,7 +62,7 @@ fn note(link: &Link, transfer: &Transfer) -> Option<String> {
         UNVERIFIED_DISK => Some(format!(
             "{UNVERIFIED_DISK} The receipt is exact through {}; later writes that it does not list are unknown. If no \
              node was restored from a copy or snapshot, run `outlast link receipt {hub} {} --attest-latest-disk`.",
-            show_time(transfer.cut.complete_through()),
+            show_through(&transfer.cut),
             transfer.id
         )),
         other => Some(other.to_owned()),
