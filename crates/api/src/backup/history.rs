@@ -29,6 +29,9 @@ pub struct BackupHistoryRecord {
     /// The restore point in that archive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_to: Option<String>,
+    /// Of `detached`: the location to which the backup moved. Absent if it was disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moved_to: Option<String>,
 }
 
 /// Request to delete archives.

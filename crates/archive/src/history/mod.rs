@@ -7,6 +7,7 @@
 mod activity;
 mod derive;
 mod expiry;
+mod locations;
 mod record;
 mod store;
 mod succession;
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 pub use activity::activity;
 use engine::time::Timestamp;
 pub use expiry::{expiry_time, is_pinned, objects_of};
+pub use locations::{LOCATIONS_MAX, OtherLocations};
 pub use record::{Cause, Record};
 pub use store::HubNames;
 pub use succession::{Decision, LocalCatalog, incarnation};

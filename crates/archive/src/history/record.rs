@@ -26,7 +26,7 @@ pub enum Cause {
     Resumed = 6,
     /// The hub was deleted.
     Deleted = 7,
-    /// Backup was disabled or moved. The hub may still run, and no longer reads this history.
+    /// Backup was disabled or moved. The hub may still run; see [`Record::moved_to`].
     Detached = 8,
     /// The archive's hub gave way to a copy of its cluster, or started without the store while another record won.
     Abandoned = 9,
@@ -123,6 +123,12 @@ pub struct Record {
     /// Of a copy that gave way in a fork: what it has uploaded to `parent`, by partition.
     #[prost(message, repeated, tag = "15")]
     pub positions: Vec<crate::fork::Position>,
+    /// Of a departure: the location in which the hub continues. Empty if its backup is disabled.
+    #[prost(string, tag = "16")]
+    pub moved_to: String,
+    /// The locations that the hub had left. Their stores may have missed its departure.
+    #[prost(string, repeated, tag = "17")]
+    pub former_locations: Vec<String>,
 }
 
 impl Record {
@@ -133,6 +139,11 @@ impl Record {
 
     /// A later event of the same archive.
     pub fn followed_by(&self, cause: Cause, at: Timestamp) -> Self {
-        Self { cause: cause.into(), at: at.into(), ..self.clone() }
+        Self { cause: cause.into(), at: at.into(), moved_to: String::new(), ..self.clone() }
+    }
+
+    /// The departure of the archive's hub to the location `to`.
+    pub fn detached(&self, to: &str, at: Timestamp) -> Self {
+        Self { moved_to: to.to_owned(), ..self.followed_by(Cause::Detached, at) }
     }
 }

@@ -15,6 +15,14 @@ pub fn incarnation(hub: &HubView) -> String {
     blake3::hash(&hub.key).to_string()
 }
 
+/// Whether the hub is a copy from before the departure that `head` records, or has been outranked elsewhere.
+fn has_missed_departure(hub: &HubView, head: &Record) -> bool {
+    head.cause() == Cause::Detached
+        && hub.deleted.is_none()
+        && hub.backup.archive == head.archive
+        && hub.backup.url != head.moved_to
+}
+
 /// A cluster's catalog. It must be read after the histories, so that it knows every record that it has caused.
 #[derive(Debug, Clone, Default)]
 pub struct LocalCatalog {
@@ -44,6 +52,11 @@ pub enum Decision {
 impl LocalCatalog {
     /// Whether this catalog may extend a history without a takeover.
     pub fn owns(&self, history: &History) -> bool {
+        self.owns_given(history, None)
+    }
+
+    /// `related` is a history of the same hub in another location, which may show this cluster's former backup id.
+    pub(super) fn owns_given(&self, history: &History, related: Option<&History>) -> bool {
         let head = history.head();
         let contradicts = |hub: &HubView| match hub.id.0 == head.hub_id {
             true if incarnation(hub) != head.incarnation => true,
@@ -51,7 +64,7 @@ impl LocalCatalog {
             false => hub.name == history.hub && hub.id.0 < head.hub_id,
         };
         let is_known = head.generation <= self.generation
-            && !self.hubs.iter().any(contradicts)
+            && !self.hubs.iter().any(|it| contradicts(it) || has_missed_departure(it, head))
             && !self.may_be_of_copy(history);
         // The operator has attested that the nodes which knew more are dead.
         let is_inherited = self
@@ -63,7 +76,9 @@ impl LocalCatalog {
             self.recoveries.iter().map(|it| &it.backup).chain(self.hubs.iter().map(|it| &it.backup));
         let is_former_id = is_inherited
             && self.recoveries.iter().any(|it| it.plan == self.backups.cluster)
-            && archives.filter_map(|it| history.founding(&it.archive)).any(|it| it.cluster == head.cluster);
+            && archives
+                .filter_map(|it| history.founding(&it.archive).or_else(|| related?.founding(&it.archive)))
+                .any(|it| it.cluster == head.cluster);
         (head.cluster == self.backups.cluster || is_former_id)
             && history.claim.is_none()
             && (head.is_derived || is_known || is_inherited)
@@ -137,7 +152,7 @@ impl LocalCatalog {
             }
         }
         let (is_head, founding) = (head.archive == own.archive, history.founding(&own.archive));
-        if !(self.owns(history) || (is_head && history.claim.is_none())) {
+        if !(self.owns(history) || (is_head && history.claim.is_none() && !has_missed_departure(hub, head))) {
             return Decision::Superseded((is_here && founding.is_none()).then(|| as_cause(Cause::Abandoned)));
         }
         if !is_here {
@@ -146,11 +161,13 @@ impl LocalCatalog {
                 && hub.deleted.is_none()
                 && hub.origin.as_ref().is_some_and(|it| history.founding(&it.archive).is_some());
             if is_revived && head.cause() != Cause::Detached {
-                return Decision::Append(head.followed_by(Cause::Detached, self.now));
+                return Decision::Append(head.detached(&hub.backup.url, self.now));
             }
-            let end = if hub.deleted.is_some() { Cause::Deleted } else { Cause::Detached };
-            let record =
-                Record { archive: head.archive.clone(), generation: head.generation, ..as_cause(end) };
+            let end = match hub.deleted {
+                Some(_) => as_cause(Cause::Deleted),
+                None => own.detached(&hub.backup.url, self.now),
+            };
+            let record = Record { archive: head.archive.clone(), generation: head.generation, ..end };
             let is_open = self.is_of(head, hub) && !head.cause().is_end();
             return if is_open { Decision::Append(record) } else { Decision::Current };
         }
@@ -186,6 +203,7 @@ impl LocalCatalog {
             incarnation: incarnation(hub),
             generation: hub.backup.generation,
             lineage: recoveries().map(|it| it.lineage).fold(hub.lineage().0, u64::max),
+            former_locations: hub.former_locations.clone(),
             ..Record::default()
         };
         let previous = history.and_then(|it| it.owners().rfind(|it| self.is_of(it, hub)));
@@ -198,6 +216,10 @@ impl LocalCatalog {
                 record.recovered.extend(job.partitions.iter().map(|it| (it.partition, it.selected.commit)));
             }
         } else if let Some(origin) = &hub.origin {
+            let source = origin.taken_url().to_owned();
+            if origin.supersedes && source != hub.backup.url && !record.former_locations.contains(&source) {
+                record.former_locations.push(source);
+            }
             let restore = self.backups.restores.iter().find(|job| job.id == hub.id.0);
             let is_promoted =
                 origin.attested || (hub.backup.link.is_some() && restore.is_none() && !origin.supersedes);

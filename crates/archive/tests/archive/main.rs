@@ -10,6 +10,7 @@ mod fuzz;
 mod history;
 mod link_fences;
 mod link_records;
+mod locations;
 mod restore_points;
 mod standby;
 mod support;

@@ -118,7 +118,9 @@ fn history_table(list: &ArchiveList) -> Markup {
     let rows = html! {
         @for it in list.history.iter().rev() {
             tr {
-                td { (exact(&it.at)) } td { (it.cause) } td { code { (it.archive) } } td { code { (it.cluster) } }
+                td { (exact(&it.at)) }
+                td { (it.cause) @if let Some(url) = &it.moved_to { " to " code { (url) } } }
+                td { code { (it.archive) } } td { code { (it.cluster) } }
                 td {
                     @if let Some(parent) = &it.parent { code { (parent) } }
                     @if let Some(at) = &it.restored_to { " at " (exact(at)) }

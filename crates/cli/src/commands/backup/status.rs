@@ -121,10 +121,11 @@ pub(super) async fn list(
     let rows = Vec::from_iter(list.archives.iter().rev().flat_map(rows).map(Document::new));
     output::print(&output::format_list(&list.json, &rows, RANGES, &FormatOptions::of(global)))?;
     for record in list.history.iter().filter(|_| list.history.len() > 1 && super::is_table(global)) {
-        let api::BackupHistoryRecord { at, cause, archive, cluster, parent, restored_to } = record;
+        let api::BackupHistoryRecord { at, cause, archive, cluster, parent, restored_to, moved_to } = record;
         let mut line = format!("{at} {cause}: archive {archive} of cluster {cluster}");
         line.extend(parent.as_ref().map(|it| format!(", from {it}")));
         line.extend(restored_to.as_ref().map(|it| format!(" at {it}")));
+        line.extend(moved_to.as_ref().map(|it| format!(", moved to {it}")));
         global.hint(&cell::plain(&line));
     }
     if rows.is_empty() {

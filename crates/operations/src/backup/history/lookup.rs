@@ -153,6 +153,7 @@ impl HubHistory {
                 cluster: it.cluster.clone(),
                 parent: is_branch.then(|| it.parent.clone()),
                 restored_to: it.cut_at.map(|at| show_time(at.into())),
+                moved_to: Some(it.moved_to.clone()).filter(|it| !it.is_empty()),
             }
         });
         records.collect()

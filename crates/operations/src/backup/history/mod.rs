@@ -2,6 +2,7 @@
 
 mod expiry;
 mod fork;
+mod locations;
 mod lookup;
 mod ownership;
 mod reused_names;
@@ -22,6 +23,7 @@ use super::{BackupService, ObjectStores};
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     watcher::spawn(service, tasks);
+    locations::spawn(service, tasks);
     reused_names::spawn(service, tasks);
     expiry::spawn(service, tasks);
 }

@@ -11,7 +11,7 @@ use procedures::OperationError;
 use crate::backup::{ObjectStores, awaits_takeover};
 
 /// A round is repeated only if another node has written a record first.
-const ROUNDS_MAX: usize = 8;
+pub(super) const ROUNDS_MAX: usize = 8;
 
 /// What a hub's history says about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -146,7 +146,7 @@ impl ObjectStores {
     }
 
     /// Whether the hub is fenced, or may still have to give way to a copy.
-    async fn is_barred(&self, view: &HubView) -> Result<bool, OperationError> {
+    pub(super) async fn is_barred(&self, view: &HubView) -> Result<bool, OperationError> {
         let (_, hub) = self.node.current_hub(&view.name).await?;
         let statuses = hub.maintenance_of_all().await?;
         let has_left = |shared: &str| shared != view.backup.archive;
@@ -154,13 +154,13 @@ impl ObjectStores {
             || self.is_fenced(view).await?)
     }
 
-    async fn is_fenced(&self, view: &HubView) -> Result<bool, OperationError> {
+    pub(super) async fn is_fenced(&self, view: &HubView) -> Result<bool, OperationError> {
         let (_, hub) = self.node.current_hub(&view.name).await?;
         let statuses = hub.maintenance_of_all().await?;
         Ok(statuses.iter().all(|it| it.state.freezes.iter().any(|reason| reason == FROZEN_SUPERSEDED)))
     }
 
-    async fn fence(
+    pub(super) async fn fence(
         &self,
         view: &HubView,
         history: &History,
@@ -183,7 +183,7 @@ impl ObjectStores {
 }
 
 /// Returns `false` if another claim was first. Partition leaders read it, also without a catalog quorum and in release 0.1.0.
-async fn claim(
+pub(super) async fn claim(
     hub: &HubView,
     history: &History,
     histories: &Histories,

@@ -69,7 +69,10 @@ impl ObjectStores {
         let archive = if is_free { String::new() } else { head.archive.clone() };
         let entry = SupersededName { name: history.hub.clone(), hub, url: url.to_owned(), archive };
         let known = catalog.backups.superseded.iter().find(|it| it.name == entry.name);
-        if known.map_or(!is_free, |it| *it != entry && it.hub <= hub) {
+        // The location to which this history points says more about the owner.
+        let is_outdated =
+            |it: &SupersededName| *it != entry && it.hub <= hub && (is_free || it.url != head.moved_to);
+        if known.map_or(!is_free, is_outdated) {
             self.node.catalog().commit_step(Command::SetSuperseded(entry), None).await?;
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::shell_word;
 use archive::history::{Cause, Histories, History, activity, incarnation};
 use archive::{Error, show_time};
 use engine::catalog::HubView;
@@ -13,7 +14,7 @@ use procedures::OperationError;
 use super::watcher::CHECK_INTERVALS;
 use crate::backup::link::unfenced;
 use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
-use crate::backup::{BackupService, status};
+use crate::backup::{BackupService, awaits_takeover, status};
 
 /// Upload intervals within which even an idle owner writes a head.
 const SILENT_INTERVALS: u32 = CHECK_INTERVALS + 3;
@@ -36,6 +37,15 @@ async fn owner_activity(histories: &Histories, history: &History) -> Result<Acti
         Some((archive, _)) => activity(archive).await,
         None => Ok(Activity::default()),
     }
+}
+
+/// Says that an archive's hub has since continued in a location other than `own_url`.
+fn move_warning(histories: &Histories, archive: &str, own_url: &str) -> Option<String> {
+    let history = histories.of_archive(archive)?;
+    let to = Some(&history.head().moved_to).filter(|it| !it.is_empty() && *it != own_url)?;
+    let left = history.owners().rev().take_while(|it| it.cause() == Cause::Detached).last()?;
+    let (at, to) = (show_time(left.time()), shell_word(to));
+    Some(format!("The backup left this location by {at}. For later writes, pass --from {to}."))
 }
 
 impl BackupService {
@@ -63,7 +73,8 @@ impl BackupService {
                 .is_some_and(|it| it.id.0 == lost.hub || it.origin.as_ref().is_some_and(|it| it.supersedes))
                 || data.is_some_and(|it| it.hub_id == lost.hub && it.cluster == catalog.backups.cluster)
         };
-        if let Some(lost) = catalog.backups.superseded.iter().find(|it| it.name == name).filter(continues)
+        let lost = catalog.backups.superseded.iter().find(|it| it.name == name).filter(continues);
+        if let Some(lost) = lost
             && [&at_own, &at_source].iter().all(|it| it.of_archive(&lost.archive).is_none())
         {
             Box::pin(self.plan_takeover_elsewhere(plan, lost)).await;
@@ -75,14 +86,29 @@ impl BackupService {
         // The history may not show yet that this copy gives way.
         let is_forked = own.is_some()
             && status(&self.node, &name).await?.freezes.iter().any(|it| forked_archive(it).is_some());
+        // A takeover belongs where the owner is, not in a location that it has left.
+        let has_left = own.is_some_and(|it| it.head().cause() == Cause::Detached)
+            && restored.is_some_and(|it| !catalog.owns(it));
+        // A restore that has not taken over yet had that location only from its source.
+        if let (Some(old), Some(backup)) = (replaced.filter(|_| has_left), &mut plan.job.backup)
+            && old.origin.as_ref().is_some_and(|it| it.url == own_url)
+            && awaits_takeover(old, &self.node.current_hub(&name).await?.1).await?
+        {
+            backup.url.clone_from(&source);
+        }
+        plan.warnings.extend(move_warning(&at_source, &plan.point.archive.id, own_url));
         let origin = &mut plan.job.origin;
         for (url, histories, history) in [(own_url, &at_own, own), (source.as_str(), &at_source, restored)] {
             let Some(history) = history else { continue };
             let highest = history.records.iter().map(|it| it.lineage).max().unwrap_or(0);
-            let (is_owned, head) = (catalog.owns(history) && !is_forked, history.head());
+            let head = history.head();
+            // A catalog that has missed a departure no longer shows that once the hub has another archive.
+            let is_lost =
+                head.cause() == Cause::Detached && lost.is_some_and(|it| it.archive == head.archive);
+            let is_owned = catalog.owns(history) && !is_forked && !is_lost;
             origin.lineage =
                 origin.lineage.max(highest.saturating_add(if is_owned { 1 } else { LINEAGE_LEAP }));
-            if is_owned || origin.supersedes {
+            if is_owned || origin.supersedes || (url != source && has_left) {
                 continue;
             }
             origin.supersedes = true;
@@ -177,9 +203,15 @@ impl BackupService {
                 "its source, cluster {cluster}, has uploaded to archive {} since the restore",
                 head.archive
             )
-        } else if head.cause() == Cause::Detached {
+        } else if head.cause() == Cause::Detached && head.moved_to.is_empty() {
             format!(
-                "its source, cluster {cluster}, has disabled or moved its backup and would not notice a takeover"
+                "its source, cluster {cluster}, has disabled its backup, so the store cannot show whether it runs"
+            )
+        } else if head.cause() == Cause::Detached {
+            let (name, url) = (&view.name, shell_word(&head.moved_to));
+            format!(
+                "its backup has moved to {url}, and this restore lacks the writes since then. To get them, run \
+                 `outlast hub restore {name} --from {url} --replace`"
             )
         } else if origin.is_cluster_restore() || head.cause() == Cause::Deleted || left.is_zero() {
             return Ok(None);

@@ -257,7 +257,11 @@ impl Attempt<'_> {
         if history.head().cluster != *me || history.claim.is_some() {
             return self.yield_to_standby(view.as_ref(), newest.next_lineage()).await;
         }
-        history.push(history.head().followed_by(Cause::Detached, self.service.now()));
+        let to = match view {
+            Some(view) => view.backup.url,
+            None => self.continuation().await?.map(|(url, _)| url).unwrap_or_default(),
+        };
+        history.push(history.head().detached(&to, self.service.now()));
         Ok(history.save(&stores.bucket(url)?).await?)
     }
 

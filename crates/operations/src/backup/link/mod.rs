@@ -101,7 +101,7 @@ fn with_remedy(error: OperationError, remedy: &str) -> OperationError {
     OperationError::Coded(error.code(), format!("{cause}. {remedy}"))
 }
 
-fn decode_record(bytes: &[u8]) -> Result<Record, OperationError> {
+pub(super) fn decode_record(bytes: &[u8]) -> Result<Record, OperationError> {
     Record::decode(bytes)
         .map_err(|why| refused(format!("the catalog's copy of the ownership record is unreadable: {why}")))
 }

@@ -11,6 +11,7 @@ mod expiry;
 mod history;
 mod linked;
 mod linked_store_loss;
+mod locations;
 mod replace;
 mod replay;
 mod rollback;

@@ -1,0 +1,165 @@
+//! Which hub continues when its histories in several locations name different owners.
+
+use archive::history::{Cause, Decision, History, LocalCatalog, OtherLocations, Record, incarnation};
+use engine::catalog::HubView;
+use engine::catalog::backup::{BackupConfig, Backups};
+use engine::catalog::recovery::{RecoveryJob, Trigger};
+use engine::id::HubId;
+
+use crate::support::time;
+
+fn hub(key: &'static str, url: &str, archive: &str) -> HubView {
+    HubView {
+        id: HubId(1),
+        name: "orders".to_owned(),
+        partitions: 1,
+        key: key.into(),
+        created: time(0),
+        deleted: None,
+        mode: Default::default(),
+        survive: Default::default(),
+        replicas_target: 1,
+        replicas_min: 1,
+        placement: Default::default(),
+        limits: Default::default(),
+        recovery: None,
+        volatile: false,
+        drill: 0,
+        backup: BackupConfig {
+            generation: 2,
+            url: url.into(),
+            archive: archive.into(),
+            ..Default::default()
+        },
+        former_locations: Vec::new(),
+        origin: None,
+    }
+}
+
+/// The cluster has the name of the hub's key. It was recovered from its survivors at second `recovered`, if any.
+fn catalog(hub: &HubView, recovered: Option<i64>) -> LocalCatalog {
+    let job =
+        |at| RecoveryJob { trigger: Trigger::Offline.into(), began: time(at).into(), ..Default::default() };
+    LocalCatalog {
+        hubs: vec![hub.clone()],
+        backups: Backups { cluster: String::from_utf8_lossy(&hub.key).into(), ..Default::default() },
+        recoveries: Vec::from_iter(recovered.map(job)),
+        generation: 2,
+        now: time(100),
+    }
+}
+
+/// A record of a cluster whose catalog has a later generation than any that [`catalog`] returns.
+fn record(cluster: &'static str, cause: Cause, archive: &str, lineage: u64, second: i64) -> Record {
+    let (incarnation, cluster) = (incarnation(&hub(cluster, "", "")), cluster.to_owned());
+    Record {
+        archive: archive.into(),
+        cluster,
+        hub_id: 1,
+        incarnation,
+        generation: 3,
+        lineage,
+        ..Default::default()
+    }
+    .followed_by(cause, time(second))
+}
+
+fn history(records: &[Record]) -> History {
+    let mut history = History::new("orders", records[0].clone());
+    for pair in records.windows(2) {
+        history.push(Record { parent: pair[0].archive.clone(), ..pair[1].clone() });
+    }
+    history
+}
+
+fn outcome(decision: Decision) -> String {
+    match decision {
+        Decision::Current => "nothing".to_owned(),
+        Decision::Append(it) => format!("{} {} to {}", it.archive, it.cause().name(), it.moved_to),
+        Decision::Superseded(_) => "yield".to_owned(),
+    }
+}
+
+#[test]
+fn exactly_one_side_continues_after_a_missed_move() {
+    let (first, moved) = (record("x", Cause::Enabled, "a1", 1, 1), record("x", Cause::Enabled, "b1", 1, 10));
+    let (survivor, successor) = (hub("x", "a", "a3"), hub("y", "b", "b2"));
+    // A restore within the recovered cluster has a higher lineage than the takeover, and still does not outrank it.
+    let old = history(&[
+        first.clone(),
+        first.detached("b", time(11)),
+        record("x", Cause::Recovered, "a2", 17, 30),
+        record("x", Cause::Restored, "a3", 18, 40),
+    ]);
+    let (mut search, recovered) =
+        (OtherLocations::new(&survivor, "x", Some(&old)), catalog(&survivor, Some(20)));
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| search.next_url())), ["b", "a"]);
+
+    let mut new = history(std::slice::from_ref(&moved));
+    let Decision::Append(end) = search.decide(&recovered, &new) else { panic!("the history stays open") };
+    new.push(end);
+    assert_eq!(outcome(search.decide(&recovered, &new)), "nothing");
+    assert!(recovered.owns(&new), "the survivor can move there again");
+
+    let new = history(&[moved, record("y", Cause::ClusterRestored, "b2", 17, 15)]);
+    assert_eq!(outcome(search.decide(&recovered, &new)), "yield");
+    let search = OtherLocations::new(&successor, "y", Some(&new));
+    assert_eq!(outcome(search.decide(&catalog(&successor, None), &old)), "a3 detached to b");
+}
+
+#[test]
+fn a_copy_that_has_missed_a_departure_is_superseded_unless_it_has_inherited_the_hub() {
+    let (copy, first) =
+        (hub("x", "a", "a1"), Record { generation: 2, ..record("x", Cause::Enabled, "a1", 1, 1) });
+    for (to, recovered, expected) in [
+        ("b", None, "yield"),
+        ("", None, "yield"),
+        ("b", Some(5), "yield"),
+        ("b", Some(20), "a1 resumed to "),
+        // Written through another URL of the same store.
+        ("a", None, "a1 resumed to "),
+    ] {
+        let own = history(&[first.clone(), first.detached(to, time(10))]);
+        assert_eq!(
+            outcome(catalog(&copy, recovered).decide(&copy, "a", Some(&own), None)),
+            expected,
+            "{to:?}"
+        );
+    }
+    let disabled = HubView { former_locations: vec!["a".to_owned()], ..hub("x", "", "none") };
+    let enabled_again = history(&[record("x", Cause::Enabled, "b1", 1, 10)]);
+    let search = OtherLocations::new(&disabled, "x", None);
+    assert_eq!(outcome(search.decide(&catalog(&disabled, None), &enabled_again)), "yield");
+}
+
+#[test]
+fn a_new_hub_does_not_follow_an_earlier_hub_of_its_name() {
+    let earlier = record("y", Cause::Enabled, "a1", 35, 1);
+    let mut own = history(&[earlier.clone(), earlier.detached("b", time(2))]);
+    own.push(record("x", Cause::Enabled, "a2", 1, 10));
+    assert_eq!(OtherLocations::new(&hub("x", "a", "a2"), "x", Some(&own)).next_url(), None);
+}
+
+#[test]
+fn neither_a_later_hub_of_the_name_nor_a_deleted_one_affects_the_owner() {
+    let (first, moved) = (record("x", Cause::Enabled, "a1", 1, 1), record("x", Cause::Enabled, "b1", 1, 10));
+    let moved = Record { former_locations: vec!["a".to_owned()], ..moved };
+    let (owner, promoted) = (hub("y", "b", "b2"), record("y", Cause::Promoted, "b2", 17, 20));
+    let mut new = history(&[moved, promoted.clone()]);
+    let mut old = history(&[first.clone(), first.detached("b", time(11))]);
+    let search = OtherLocations::new(&owner, "y", Some(&new));
+    let mut reused = old.clone();
+    for (later, parent) in
+        [(record("z", Cause::Enabled, "a2", 1, 30), ""), (record("w", Cause::TakenOver, "a3", 17, 40), "a2")]
+    {
+        reused.push(Record { parent: parent.to_owned(), ..later });
+        assert_eq!(outcome(search.decide(&catalog(&owner, None), &reused)), "nothing");
+    }
+
+    let restored = hub("x", "a", "a2");
+    old.push(Record { parent: "a1".to_owned(), ..record("x", Cause::Restored, "a2", 2, 40) });
+    let search = OtherLocations::new(&restored, "x", Some(&old));
+    assert_eq!(outcome(search.decide(&catalog(&restored, None), &new)), "yield");
+    new.push(promoted.followed_by(Cause::Deleted, time(30)));
+    assert_eq!(outcome(search.decide(&catalog(&restored, None), &new)), "nothing");
+}

@@ -1,0 +1,161 @@
+//! A hub keeps one owner when its backup moves between locations.
+
+use super::copies::copy;
+use super::*;
+
+/// Waits until the history in a location ends with a move to another.
+fn wait_for_departure(server: &Server, from: &str, to: &str) {
+    server.poll_json(&words(&format!("backup list orders --from {from}")), |list| {
+        list["history"].as_array().and_then(|it| it.last()).is_some_and(|it| it["moved_to"] == to)
+    });
+}
+
+fn move_backup(server: &Server, to: &str) {
+    run(server, &format!("backup enable orders --to {to}"));
+    create(server, "orders");
+}
+
+fn assert_frozen(server: &Server) {
+    wait_for_problem(server, &json!("OL-6016"));
+    refused(server, "--hub orders instance start unhandled", "OL-6");
+}
+
+#[test]
+fn an_old_disk_that_has_missed_a_move_freezes_and_can_take_over_in_the_new_location() {
+    let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
+    // The copy lacks nothing that its store has.
+    server.poll_json(&words("backup status orders"), |it| it["hubs"][0]["rpo_ms"] == 0);
+    copy(&server, &scratch, "old");
+    move_backup(&server, &second);
+    wait_for_departure(&server, &first, &second);
+
+    let old = Server::start_with(&scratch.join("old"), FREQUENT);
+    old.poll_json(&words("backup status orders"), |it| {
+        it["hubs"][0]["freezes"].to_string().contains("superseded")
+    });
+    refused(&old, "--hub orders instance start unhandled", "OL-6");
+    server.kill_and_restart();
+    start(&server, "orders", "later");
+    create(&server, "orders");
+    server.stop();
+
+    run(&old, &format!("hub restore orders --from {second} --replace --no-preview --yes"));
+    run(&old, "hub thaw orders --yes --force");
+    assert_eq!(instances(&old, "orders"), ["first", "later"]);
+    create(&old, "orders");
+    server.restart();
+    assert_frozen(&server);
+    start(&old, "orders", "last");
+}
+
+#[test]
+fn a_restore_from_a_former_location_names_the_new_one_and_takes_over_there() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
+    start(&server, "orders", "moved");
+    move_backup(&server, &second);
+    wait_for_departure(&server, &first, &second);
+    start(&server, "orders", "later");
+    create(&server, "orders");
+    server.kill();
+
+    let new = Server::start_with(&scratch.join("new"), FREQUENT);
+    let plan = run(&new, &format!("cluster restore --from {first} --dry-run"));
+    assert!(plan.to_string().contains(&format!("pass --from {second}")), "{plan}");
+    run(&new, &format!("cluster restore --from {first} --yes"));
+    let remedy = format!("hub restore orders --from {second} --replace");
+    refused(&new, "hub thaw orders --yes", &remedy);
+    run(&new, &format!("{remedy} --yes"));
+    run(&new, "hub thaw orders --yes");
+    assert_eq!(instances(&new, "orders"), ["first", "later", "moved"]);
+    assert_eq!(run(&new, "backup create orders")["url"], second);
+    assert_frozen(&Server::start_with(&scratch.join("data"), FREQUENT));
+}
+
+#[test]
+fn a_forced_takeover_stops_a_source_that_has_moved_or_disabled_its_backup() {
+    for moves in [2, 0] {
+        let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+        let first = file_url(&store);
+        run(&server, "backup disable orders --yes");
+        (0..moves)
+            .for_each(|number| move_backup(&server, &file_url(&scratch.join(&format!("store{number}")))));
+        server.poll_json(&words(&format!("backup list orders --from {first}")), |list| {
+            list["history"].to_string().contains(if moves > 0 { "store1" } else { "detached" })
+        });
+
+        let mut new = Server::start_with(&scratch.join("new"), FREQUENT);
+        run(&new, &format!("cluster restore --from {first} --yes"));
+        refused(&new, "hub thaw orders --yes", "OL-6050");
+        run(&new, "hub thaw orders --yes --force");
+        server.poll_json(&words("backup status orders"), |it| it.to_string().contains("superseded"));
+        refused(&server, "--hub orders instance start unhandled", "OL-6");
+        new.kill_and_restart();
+        start(&new, "orders", "taken");
+        create(&new, "orders");
+    }
+}
+
+#[test]
+fn a_store_that_has_missed_a_move_learns_of_it_from_any_later_owner() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let (first, second) = ("s3://first", "s3://second");
+    let mut server = start_on(&bucket, &scratch, "east", &[]);
+    back_up(&server, 1, first);
+    bucket.deny("east", &["first"]);
+    move_backup(&server, second);
+    run(&server, "hub restore orders --replace --no-preview --yes");
+    run(&server, "hub thaw orders --yes");
+    create(&server, "orders");
+    server.kill_and_restart();
+    bucket.deny("east", &[]);
+    wait_for_departure(&server, first, second);
+
+    bucket.deny("east", &["second"]);
+    move_backup(&server, "s3://third");
+    server.kill();
+    let new = start_on(&bucket, &scratch, "west", &[]);
+    run(&new, "cluster restore --from s3://third --yes");
+    run(&new, "hub thaw orders --yes");
+    wait_for_departure(&new, second, "s3://third");
+    start(&new, "orders", "taken");
+}
+
+#[test]
+fn a_hub_that_returns_to_a_location_or_to_another_name_of_it_keeps_running() {
+    let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    std::os::unix::fs::symlink(&store, scratch.join("alias")).unwrap();
+    let [first, second, alias] =
+        [store, scratch.join("second"), scratch.join("alias")].map(|it| file_url(&it));
+    for (number, url) in [&second, &first, &alias, &second, &first].into_iter().enumerate() {
+        move_backup(&server, url);
+        server.kill_and_restart();
+        start(&server, "orders", &format!("write{number}"));
+    }
+    wait_for_departure(&server, &second, &first);
+    create(&server, "orders");
+    assert_eq!(run(&server, "backup status orders")["hubs"][0]["freezes"], json!([]));
+}
+
+#[test]
+fn a_takeover_that_backs_up_to_a_former_location_stops_an_old_disk_there() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", &[]);
+    back_up(&server, 1, "s3://first");
+    bucket.deny("data", &["first"]);
+    copy(&server, &scratch, "old");
+    move_backup(&server, "s3://second");
+    server.kill();
+
+    let new = start_on(&bucket, &scratch, "new", &[]);
+    run(&new, "backup enable --default --to s3://first");
+    run(&new, "hub restore orders --from s3://second --as orders --no-preview --yes");
+    run(&new, "hub thaw orders --yes --force");
+    let old = start_on(&bucket, &scratch, "old", &[]);
+    old.poll_json(&words("backup status orders"), |it| {
+        it["hubs"][0]["freezes"].to_string().contains("superseded")
+    });
+    start(&new, "orders", "taken");
+    create(&new, "orders");
+}
