@@ -1,12 +1,12 @@
 //! Finds what the backup stores know and the survivors of a cluster recovery do not.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{Omission, shell_word};
-use archive::history::{Cause, Histories, History};
+use archive::history::{Cause, Histories, History, LOCATIONS_MAX, Record};
 use archive::objects::CatalogSnapshot;
-use archive::{Bucket, show_time};
+use archive::{Bucket, Timeline, show_time};
 use engine::catalog::backup::Backups;
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage, Trigger};
 use engine::catalog::{CredentialView, HubView};
@@ -18,7 +18,6 @@ use crate::backup::ObjectStores;
 
 /// How long one location has to answer.
 const STORE_WAIT: Duration = Duration::from_secs(8);
-const ELSEWHERE: &str = "before you use the hub, check the new location for later writes and for a new owner";
 
 /// Opens the location with a URL.
 type Connect<'a> = &'a (dyn Fn(&str) -> Result<Bucket, OperationError> + Sync);
@@ -72,32 +71,77 @@ fn omission(problem: String, remedy: String) -> Omission {
     Omission { problem, remedy: Some(remedy) }
 }
 
+/// What the locations have shown so far.
+#[derive(Default)]
+struct Search {
+    /// The locations to read. It grows with the moves that their histories record.
+    urls: Vec<String>,
+    /// By hub name and the location to which its backup has moved: when the archive before the move began.
+    moves: BTreeMap<(String, String), Timestamp>,
+    /// The lost catalog's backup id, if only the survivors' archives show it.
+    lost_id: Option<String>,
+    /// The newest snapshot of the lost catalog that is ahead of the recovered one.
+    lost_catalog: Option<CatalogSnapshot>,
+}
+
+impl Search {
+    fn add(&mut self, url: &str) {
+        if !url.is_empty() && self.urls.iter().all(|it| it != url) {
+            self.urls.push(url.to_owned());
+        }
+    }
+
+    /// A location that was read before `current` is read again, now for this hub too.
+    fn add_move(&mut self, hub: &str, to: &str, after: Timestamp, current: &str) {
+        let is_new = self.moves.insert((hub.to_owned(), to.to_owned()), after).is_none();
+        if is_new && self.urls.iter().rev().take_while(|it| *it != current).all(|it| it != to) {
+            self.urls.push(to.to_owned());
+        }
+    }
+}
+
+/// The location of a missed record.
+struct Place<'a> {
+    url: &'a str,
+    /// A replay from another location than the hub's own needs a restore point to start from.
+    replay_since: Option<Timestamp>,
+}
+
+async fn first_restore_point(bucket: &Bucket, archive: &str) -> Result<Option<Timestamp>, archive::Error> {
+    let ranges = async { Timeline::load(&bucket.open(archive).await?.0).await?.ranges().await };
+    match Box::pin(ranges).await {
+        Err(error) if error.is_damage() => Ok(None),
+        ranges => Ok(ranges?.first().map(|it| it.from)),
+    }
+}
+
 impl Recovered {
-    /// Reads every location that the catalog names, and writes to none.
+    /// Reads every location that the catalog names or that a backup has moved to, and writes to none.
     pub(crate) async fn missed(&self, connect: Connect<'_>) -> Vec<Omission> {
-        let mut urls: BTreeSet<String> = self.hubs.iter().map(|it| it.backup.url.clone()).collect();
-        urls.extend(self.backups.default.clone().map(|it| it.url));
-        urls.remove("");
-        let mut all = Vec::new();
-        for url in &urls {
-            let found =
-                match tokio::time::timeout(STORE_WAIT, Box::pin(self.missed_at(url, &urls, connect))).await {
-                    Ok(found) => found.map_err(|why| why.to_string()),
-                    Err(_) => Err(format!("no response within {STORE_WAIT:?}")),
-                };
-            let unknown = |why| {
+        let (mut search, mut found, mut read) = (Search::default(), Vec::new(), 0);
+        for hub in &self.hubs {
+            let last = hub.former_locations.last().filter(|_| !hub.backup.is_enabled());
+            search.add(last.unwrap_or(&hub.backup.url));
+        }
+        self.backups.default.iter().for_each(|it| search.add(&it.url));
+        let limit = search.urls.len() + LOCATIONS_MAX;
+        while let Some(url) = search.urls.get(read).filter(|_| read < limit).cloned() {
+            read += 1;
+            let missed = Box::pin(self.missed_at(&url, &mut search, connect));
+            let missed = match tokio::time::timeout(STORE_WAIT, missed).await {
+                Ok(missed) => missed.map_err(|why| why.to_string()),
+                Err(_) => Err(format!("no response within {STORE_WAIT:?}")),
+            };
+            found.extend(missed.unwrap_or_else(|why| {
                 let problem = format!("it is unknown whether {url} holds newer task hubs or archives: {why}");
                 vec![Omission { problem, remedy: None }]
-            };
-            for omission in found
-                .unwrap_or_else(unknown)
-                .into_iter()
-                .flat_map(|it| [self.unlink(&it), Some(it)])
-                .flatten()
-            {
-                if !all.contains(&omission) {
-                    all.push(omission);
-                }
+            }));
+        }
+        found.extend(search.lost_catalog.iter().flat_map(|it| self.of_catalog(it, &search.urls)));
+        let mut all = Vec::new();
+        for omission in found.into_iter().flat_map(|it| [self.unlink(&it), Some(it)]).flatten() {
+            if !all.contains(&omission) {
+                all.push(omission);
             }
         }
         all
@@ -106,33 +150,46 @@ impl Recovered {
     async fn missed_at(
         &self,
         url: &str,
-        urls: &BTreeSet<String>,
+        search: &mut Search,
         connect: Connect<'_>,
     ) -> Result<Vec<Omission>, OperationError> {
         let (bucket, mut found) = (connect(url)?, Vec::new());
         let histories = Histories::load_all(&bucket).await?;
-        if histories.is_empty() && self.hubs.iter().any(|it| it.backup.url == url) {
+        let is_used =
+            self.hubs.iter().any(|it| it.backup.url == url) || search.moves.keys().any(|it| it.1 == url);
+        if histories.is_empty() && is_used {
             return Err(archive::Error::Unavailable("it holds no archive".to_owned()).into());
         }
         let all: Vec<&History> = histories.values().flat_map(|it| &it.all).collect();
-        let cluster = self.lost_id(&all);
+        search.lost_id = self.lost_id(&all).or(search.lost_id.take());
+        let cluster = search.lost_id.clone().unwrap_or_else(|| self.backups.cluster.clone());
         for history in all.into_iter().filter(|it| it.involves(&cluster)) {
-            found.extend(self.of_history(url, history, &cluster));
+            let moved_after = search.moves.get(&(history.hub.clone(), url.to_owned())).copied();
+            let records = self.missed_records(history, &cluster, moved_after);
+            for moved in records.iter().filter(|it| !it.moved_to.is_empty()) {
+                let began = history.founding(&moved.archive).unwrap_or(moved).time();
+                search.add_move(&history.hub, &moved.moved_to, began, url);
+            }
+            // A departure from an archive that the survivors have left too only leads to the next location.
+            let is_known = moved_after.is_some()
+                || self.known(&history.hub).is_some_and(|it| history.founding(it).is_some());
+            let Some(last) = records.last().filter(|it| is_known || !it.cause().is_end()) else { continue };
+            let mut place = Place { url, replay_since: None };
+            if self.kept(&history.hub).is_some() && self.is_elsewhere(&history.hub, url) {
+                place.replay_since = first_restore_point(&bucket, &last.archive).await?;
+            }
+            found.extend(self.of_record(&place, history, last, &cluster));
         }
-        if let Some(lost) = self.lost_catalog(&bucket, &cluster).await? {
-            found.extend(self.of_catalog(&lost, urls));
-        }
+        let catalogs = [self.lost_catalog(&bucket, &cluster).await?, search.lost_catalog.take()];
+        search.lost_catalog = catalogs.into_iter().flatten().max_by_key(|it| it.audit_number);
         Ok(found)
     }
 
     /// The lost catalog's backup id. Survivors that never learned it use the plan's id, but their archives show it.
-    fn lost_id(&self, histories: &[&History]) -> String {
+    fn lost_id(&self, histories: &[&History]) -> Option<String> {
         let mut archives = self.jobs.iter().map(|it| &it.backup).chain(self.hubs.iter().map(|it| &it.backup));
         let record = archives.find_map(|config| histories.iter().find_map(|it| it.founding(&config.archive)));
-        record
-            .filter(|_| self.backups.cluster == self.plan)
-            .map_or(&self.backups.cluster, |it| &it.cluster)
-            .clone()
+        record.filter(|_| self.backups.cluster == self.plan).map(|it| it.cluster.clone())
     }
 
     /// The last snapshot of the lost catalog, if it is ahead. The recovered cluster moves it aside when it starts.
@@ -152,7 +209,7 @@ impl Recovered {
 
     fn restore(&self, name: &str, url: &str, archive: &str) -> String {
         let (hub, url, archive) = (shell_word(name), shell_word(url), shell_word(archive));
-        let target = match self.hubs.iter().find(|it| it.name == name) {
+        let target = match self.local(name) {
             None => format!("--as {hub}"),
             Some(local) if local.deleted.is_some() => format!("--as {:.44}-restored", local.name),
             Some(_) => "--replace".to_owned(),
@@ -170,28 +227,71 @@ impl Recovered {
         is_linked.then(|| omission(problem, format!("outlast link delete {hub}")))
     }
 
-    fn of_history(&self, url: &str, history: &History, cluster: &str) -> Option<Omission> {
-        let (name, hub) = (&history.hub, shell_word(&history.hub));
-        let local = self.hubs.iter().find(|it| it.name == *name);
-        let kept = self.jobs.iter().find(|job| {
-            local.is_some_and(|it| it.id.0 == job.hub)
+    fn local(&self, name: &str) -> Option<&HubView> {
+        self.hubs.iter().find(|it| it.name == name)
+    }
+
+    fn is_elsewhere(&self, name: &str, url: &str) -> bool {
+        self.local(name).is_some_and(|it| it.backup.url != url)
+    }
+
+    /// The recovery whose data the operator has kept.
+    fn kept(&self, name: &str) -> Option<&RecoveryJob> {
+        self.jobs.iter().find(|job| {
+            self.local(name).is_some_and(|it| it.id.0 == job.hub)
                 && Timestamp::from(job.began) >= self.at
                 && job.stage() == RecoveryStage::Done
-        });
-        let known = kept.map(|job| &job.backup.archive).or(local.map(|it| &it.backup.archive));
-        let last = match known.filter(|it| history.founding(it).is_some()) {
-            Some(known) => history.after(known).filter(|it| kept.is_none() || it.time() < self.at).last()?,
-            None => Some(history.head()).filter(|it| it.cluster == cluster && !it.cause().is_end())?,
-        };
+        })
+    }
+
+    /// The archive up to which the survivors know the hub.
+    fn known(&self, name: &str) -> Option<&String> {
+        self.kept(name).map(|job| &job.backup.archive).or(self.local(name).map(|it| &it.backup.archive))
+    }
+
+    /// The changes of ownership that the survivors have missed, oldest first.
+    fn missed_records<'a>(
+        &self,
+        history: &'a History,
+        cluster: &str,
+        moved_after: Option<Timestamp>,
+    ) -> Vec<&'a Record> {
+        let (name, head) = (&history.hub, history.head());
+        // The recovered cluster has not missed its own records.
+        let is_missed = |it: &&Record| it.cluster != self.backups.cluster || it.time() < self.at;
+        if let Some(founding) = self.known(name).and_then(|it| history.founding(it)) {
+            let is_start = |it: &&Record| it.archive == founding.archive && !it.cause().is_end();
+            let start = history.owners().filter(is_missed).rfind(is_start).unwrap_or(founding);
+            return history.owners().filter(|it| it.number > start.number).filter(is_missed).collect();
+        }
+        if let Some(since) = moved_after {
+            return history.owners().filter(|it| it.time() >= since).filter(is_missed).collect();
+        }
+        let knows_move =
+            |it: &HubView| it.backup.is_enabled() || it.former_locations.contains(&head.moved_to);
+        let has_moved = !head.moved_to.is_empty() && !self.local(name).is_some_and(knows_move);
+        Vec::from_iter((head.cluster == cluster && (has_moved || !head.cause().is_end())).then_some(head))
+    }
+
+    fn of_record(
+        &self,
+        place: &Place<'_>,
+        history: &History,
+        last: &Record,
+        cluster: &str,
+    ) -> Option<Omission> {
+        let url = place.url;
+        let (name, hub, local) = (&history.hub, shell_word(&history.hub), self.local(&history.hub));
         if local.and_then(|it| it.origin.as_ref()).is_some_and(|it| it.archive == last.archive) {
             return None;
         }
         let (archive, at, cause) = (&last.archive, show_time(last.time()), last.cause().name());
-        let list = format!("outlast backup list {hub} --from {}", shell_word(url));
+        let list = |url: &str| format!("outlast backup list {hub} --from {}", shell_word(url));
         Some(if last.cluster != cluster && last.cluster != self.backups.cluster {
+            local?;
             omission(
                 format!("another cluster has owned task hub {name:?} since {at}, with archive {archive}"),
-                list,
+                list(url),
             )
         } else if last.cause() == Cause::Deleted {
             local.filter(|it| it.deleted.is_none())?;
@@ -199,26 +299,39 @@ impl Recovered {
                 format!("task hub {name:?} was deleted at {at}, and is back"),
                 format!("outlast hub delete {hub}"),
             )
-        } else if known == Some(archive) {
+        } else if self.known(name) == Some(archive) && last.moved_to.is_empty() {
             omission(
-                format!("the backup of task hub {name:?} was disabled or moved at {at}; {ELSEWHERE}"),
-                list,
+                format!("the backup of task hub {name:?} was disabled at {at}, and is enabled again"),
+                list(url),
+            )
+        } else if self.known(name) == Some(archive) {
+            let to = &last.moved_to;
+            omission(
+                format!("the backup of task hub {name:?} moved to {to} at {at}, and is back in {url}"),
+                list(to),
             )
         } else {
-            let mut problem = format!(
+            let problem = format!(
                 "task hub {name:?} has a newer archive {archive} ({cause} at {at}), whose writes the survivors lack"
             );
-            if last.cause() == Cause::Detached {
-                problem = format!("{problem}. Its backup was then disabled or moved; {ELSEWHERE}");
+            let replay = format!("outlast backup replay {hub} --archive {}", shell_word(archive));
+            match (self.kept(name), place.replay_since.map(show_time)) {
+                (Some(_), Some(since)) => omission(
+                    format!(
+                        "{problem}. A replay cannot resubmit those before its first restore point, {since}"
+                    ),
+                    format!("{replay} --from {} --since {since}", shell_word(url)),
+                ),
+                (Some(_), None) if !self.is_elsewhere(name, url) => omission(problem, replay),
+                // After a move, the archive to restore is in the new location.
+                (None, _) if last.moved_to.is_empty() => omission(problem, self.restore(name, url, archive)),
+                (Some(_) | None, _) => omission(problem, list(url)),
             }
-            let replay =
-                kept.map(|_| format!("outlast backup replay {hub} --archive {}", shell_word(archive)));
-            omission(problem, replay.unwrap_or_else(|| self.restore(name, url, archive)))
         })
     }
 
     /// The histories cover the hubs at `urls`.
-    fn of_catalog(&self, lost: &CatalogSnapshot, urls: &BTreeSet<String>) -> Vec<Omission> {
+    fn of_catalog(&self, lost: &CatalogSnapshot, urls: &[String]) -> Vec<Omission> {
         let mut found = Vec::new();
         for hub in lost.hubs.iter().filter(|it| !urls.contains(&it.url)) {
             if !hub.url.is_empty() {

@@ -255,9 +255,9 @@ impl World {
         }
     }
 
-    /// Moves the backup and the link. An outage during this step is a permanent loss of the old store.
+    /// Moves the backup and its link, if any. For a link, an outage is a permanent loss of the old store.
     pub(super) fn move_backup(&mut self) {
-        let is_lost = self.fault == Some(Fault::Outage);
+        let (is_lost, from) = (self.fault == Some(Fault::Outage) && self.standby.is_some(), self.url());
         if is_lost {
             self.store.set_lost(&self.bucket, true);
             self.leave_by_force();
@@ -269,7 +269,17 @@ impl World {
         if is_lost {
             self.back_up("");
             self.join();
+        } else {
+            self.end_fault();
+            self.wait_for_departure(&from);
         }
+    }
+
+    /// Waits until the history in a location that the hub has left names its current one.
+    pub(super) fn wait_for_departure(&self, from: &str) {
+        self.owner.client().wait_for(&format!("hubs/orders/backup/archives?from={from}"), &|list| {
+            items(&list["history"]).iter().any(|it| it["moved_to"] == self.url())
+        });
     }
 
     fn back_up_elsewhere(&mut self) {

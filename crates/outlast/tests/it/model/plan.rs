@@ -67,6 +67,8 @@ pub(super) enum Operation {
     SplitBrain,
     /// The backup of a linked hub moves to another bucket.
     MoveBackup,
+    /// The same without a link.
+    MoveUnlinked,
     /// The standby takes over without the owner and the store. Then the store returns.
     LoseStore,
     /// The same, but the store stays away, and the backup moves to another bucket.
@@ -89,6 +91,8 @@ pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     /// Whether it may use links, and copies of a current archive. Seeds with an odd tens digit do.
     has_links: bool,
+    /// Whether the backup may move without a link. Seeds from 100,000 on do.
+    has_moves: bool,
 }
 
 impl Plan {
@@ -99,7 +103,8 @@ impl Plan {
             3 => Topology::SingleCopy,
             _ => Topology::Standalone,
         };
-        let mut plan = Self { topology, steps: Vec::new(), has_links: seed % 20 >= 10 };
+        let mut plan =
+            Self { topology, steps: Vec::new(), has_links: seed % 20 >= 10, has_moves: seed >= 100_000 };
         for _ in 0..rng.random_range(5..=15) {
             let operation = plan.weights().choose_weighted(&mut rng, |it| it.1).unwrap().0;
             let faults = [Fault::Outage, Fault::ReadOnly, Fault::LostReplies];
@@ -131,18 +136,20 @@ impl Plan {
         let has_copy = self.ran_since(&[Crash], &[ReturnCopy, MoveBackup, LoseRegion])
             && (self.has_links
                 || self.ran_since(&rollbacks, &[Crash])
-                || self.ran_since(&[Recreate], &[Crash]));
+                || self.ran_since(&[Recreate, MoveUnlinked], &[Crash]));
         let is_linked = self.ran_since(&[Link], &[Unlink, RestoreCluster]);
         let is_owner_away = self.ran_since(&[FailOver, LoseStore, LoseRegion], &[ReturnOwner, Unlink]);
         let has_standby = is_linked && !is_owner_away;
         let has_rival = self
             .ran_since(&[RestoreCluster, TakeOver, RecoverCluster], &[ReturnCluster, MoveBackup, LoseRegion])
             || (!is_linked && self.ran_since(&[FailOver, LoseStore], &[ReturnOwner, ReturnCluster, Link]));
-        let may_fail_back = self.ran_since(&restores, &[ReturnCopy, RaceCopy])
+        let may_fail_back = self.ran_since(&restores, &[ReturnCopy, RaceCopy, MoveUnlinked])
             && !self.ran_since(&[Link], &[Unlink])
             && self.ran_since(&restores, &[Link]);
-        let may_replay =
-            self.ran_since(&rollbacks, &[Recreate, Replay, SwitchOver, MoveBackup, RaceCopy, Unlink]);
+        let may_replay = self.ran_since(
+            &rollbacks,
+            &[Recreate, Replay, SwitchOver, MoveBackup, MoveUnlinked, RaceCopy, Unlink],
+        );
         let has_store = !self.ran_since(&[LoseRegion], &[ReturnOwner]);
         let table = [
             (Write, 2, true),
@@ -171,6 +178,7 @@ impl Plan {
             (ForceDelete, 2, has_standby),
             (SplitBrain, 2, has_standby),
             (MoveBackup, 2, has_standby),
+            (MoveUnlinked, if is_node_down { 12 } else { 4 }, self.has_moves && !is_linked),
             (LoseStore, 3, has_standby),
             (LoseRegion, 3, has_standby),
             (ReturnOwner, 20, is_owner_away),

@@ -110,13 +110,15 @@ impl World {
         self.follow_missed_move();
     }
 
-    /// A survivor that has missed a link and its move backs up to the old store, and ends the link in the new one.
+    /// A survivor that has missed a move backs up to the old store. It ends the history in the new one, and the link.
     fn follow_missed_move(&mut self) {
         let client = self.owner.client();
         let url = client.get("hubs/orders/backup")["hubs"][0]["url"].take();
         if url != self.url() && items(&client.get("links")["links"]).is_empty() {
             self.end_fault();
+            let left = self.url();
             text(&url).trim_start_matches("s3://").clone_into(&mut self.bucket);
+            self.wait_for_departure(&left);
             self.history.branches.iter_mut().for_each(|it| it.created.clear());
             if let Some(standby) = &self.standby {
                 standby.cluster.client().wait_for("links", &|it| items(&it["links"]).is_empty());
@@ -154,7 +156,7 @@ impl World {
             job => Ok(job),
         });
         if decision == "restore" {
-            let (_, state) = self.replace_from(&json!({}));
+            let (_, state) = self.replace_from(&json!({"from": self.url()}));
             self.thaw(state);
         } else {
             self.history.branch(state);
@@ -169,8 +171,7 @@ impl World {
         let backed_up = if is_complete { survived.backed_up } else { Timestamp::MIN };
         survived.assert_state("the recovered hub", state, backed_up, Timestamp::MAX);
         if survived.archive != live.archive {
-            let missed = receipt["missed"].to_string();
-            let is_named = missed.contains(&live.archive) || missed.contains("check the new location");
+            let is_named = receipt["missed"].to_string().contains(&live.archive);
             return assert!(is_named, "the receipt omits the newer archive {}: {receipt}", live.archive);
         }
         for id in &live.acknowledged() - state {
@@ -200,6 +201,7 @@ fn recover_after(world: &mut World, operations: &[Operation]) -> (Client, Client
         world.run(Step { operation, fault: None, seed: 0 });
         world.check_standby();
     }
+    let moved = format!("moved to {}", world.url());
     let mut clusters = [&mut world.owner, &mut world.standby.as_mut().unwrap().cluster];
     clusters.sort_by_key(|it| it.name != first);
     let [old, other] = clusters;
@@ -209,7 +211,7 @@ fn recover_after(world: &mut World, operations: &[Operation]) -> (Client, Client
     let plan =
         format!("cluster recover plan --data {data} --dead {dead} --accept-single-copy --out plan.json");
     let plan = old.offline(&plan).unwrap();
-    assert!(plan["missed"].to_string().contains("check the new location"), "{plan}");
+    assert!(plan["missed"].to_string().contains(&moved), "{plan}");
     old.offline(&format!("cluster recover apply --data {data} --plan plan.json --yes")).unwrap();
     old.nodes = vec![survivor];
     old.start();

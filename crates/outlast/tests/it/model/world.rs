@@ -121,7 +121,7 @@ impl World {
             Operation::Depose => drop(self.depose()),
             Operation::ForceDelete => self.force_delete(false),
             Operation::SplitBrain => self.force_delete(true),
-            Operation::MoveBackup => self.move_backup(),
+            Operation::MoveBackup | Operation::MoveUnlinked => self.move_backup(),
             Operation::LoseStore => self.lose_store(false),
             Operation::LoseRegion => self.lose_store(true),
             Operation::ReturnOwner => self.return_owner(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::backup::{Orders, file_url, instances, run, run_remedy, start, words};
+use crate::backup::{Orders, file_url, instances, refused, run, run_remedy, start, words};
 use crate::cluster::free;
 use crate::program::Program;
 use crate::scratch::Scratch;
@@ -246,6 +246,88 @@ fn a_lagging_survivor_is_offered_newer_backups_and_is_not_blocked_by_a_damaged_o
     assert_eq!(receipt["missed"][0], plan["missed"][0]);
     run_remedy(north, &plan["missed"][0]);
     assert_eq!(instances(north, "late"), ["newer"]);
+}
+
+/// Moves the backup while north is down, and then loses the other nodes. Returns the old and the new location.
+fn miss_a_move() -> (Nodes, [String; 2]) {
+    let mut nodes = Nodes::found("west", &["east", "north"]);
+    nodes.create_orders();
+    let (west, urls) = (&nodes.running["west"], ["old", "new"].map(|it| file_url(&nodes.scratch.join(it))));
+    run(west, &format!("backup enable orders --to {}", urls[0]));
+    start(west, "orders", "kept");
+    run(west, "backup create orders");
+    nodes.await_replicas("north", "orders", 2);
+    let cache = nodes.scratch.join("north/cluster/catalog");
+    until_it_is(|| String::from_utf8_lossy(&std::fs::read(&cache).unwrap()).contains("file:"), |it| *it);
+    nodes.kill(&["north"]);
+    let west = &nodes.running["west"];
+    west.poll_json(&words("node list"), |it| it["nodes"][2]["silent_since"].is_string());
+    west.poll_json(&words("backup create orders"), |it| it["at"].is_string());
+    run(west, &format!("backup enable orders --to {}", urls[1]));
+    run(west, "backup create orders");
+    start(west, "orders", "moved");
+    run(west, "backup create orders");
+    west.poll_json(&words(&format!("backup list orders --from {}", urls[0])), |it| {
+        it["history"][1]["moved_to"] == urls[1]
+    });
+    nodes.kill(&["west", "east"]);
+    (nodes, urls)
+}
+
+/// Returns what the plan says that north has missed.
+fn recover_north(nodes: &mut Nodes) -> Value {
+    let mut plan =
+        nodes.json("cluster recover plan --data north --dead west,east --accept-single-copy --out plan.json");
+    nodes.json("cluster recover apply --data north --plan plan.json --yes");
+    nodes.serve("north", "");
+    plan["missed"].take()
+}
+
+#[test]
+fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() {
+    let (mut nodes, [_, new]) = miss_a_move();
+    let mut other = Server::start(&nodes.scratch.join("other"));
+    run(&other, &format!("cluster restore --from {new} --yes"));
+    run(&other, "hub thaw orders --yes");
+    let missed = recover_north(&mut nodes);
+    assert!(missed.to_string().contains("another cluster has owned"), "{missed}");
+    let north = &nodes.running["north"];
+    run(north, "recovery decide orders keep --yes");
+    north.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
+    refused(north, "hub thaw orders --yes", &format!("--from {new}"));
+    refused(north, "--hub orders instance start unhandled", "OL-6");
+    north.poll_json(&words("backup list orders"), |it| {
+        it["history"].as_array().is_some_and(|all| all.iter().filter(|it| it["moved_to"] == new).count() == 2)
+    });
+    other.kill_and_restart();
+    start(&other, "orders", "taken");
+    run(&other, "backup create orders");
+    assert_eq!(instances(&other, "orders"), ["kept", "moved", "taken"]);
+}
+
+#[test]
+fn a_survivor_that_has_missed_a_move_replays_the_new_location_and_ends_its_history() {
+    let (mut nodes, [old, new]) = miss_a_move();
+    let missed = recover_north(&mut nodes);
+    assert!(
+        missed[1]["remedy"].to_string().contains(&format!("hub restore orders --from {new}")),
+        "{missed}"
+    );
+    let north = &nodes.running["north"];
+    north.poll_json(&words(&format!("backup list orders --from {new}")), |it| {
+        it["history"][1]["moved_to"] == old
+    });
+    let receipt = run(north, "recovery decide orders keep --yes");
+    assert_eq!(instances(north, "orders"), ["kept"]);
+    let receipt = run(north, &format!("recovery show {}", receipt["id"]));
+    let replay = receipt["missed"][1]["remedy"].as_str().unwrap().strip_prefix("outlast ").unwrap();
+    refused(north, &format!("{replay} --yes"), "may lack requests");
+    assert_eq!(instances(north, "orders"), ["kept", "moved"]);
+
+    let other = Server::start(&nodes.scratch.join("other"));
+    run(&other, &format!("cluster restore --from {new} --yes"));
+    refused(&other, "hub thaw orders --yes", &format!("has moved to {old}"));
+    start(north, "orders", "unaffected");
 }
 
 #[test]
