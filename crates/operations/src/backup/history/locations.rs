@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use archive::Error;
 use archive::history::{Decision, Histories, History, LocalCatalog, OtherLocations, incarnation};
+use archive::link::{LinkStore, State};
 use engine::catalog::HubView;
 use engine::catalog::backup::BackupConfig;
 use engine::id::HubId;
@@ -80,6 +81,11 @@ async fn attempt(service: &BackupService, view: &HubView, check: &mut Check, now
     check.backoff = (2 * check.backoff).clamp(1, CHECK_INTERVALS);
     check.due = (is_exposed || !matches!(outcome, Ok(true)))
         .then(|| now + service.node.config().backup.interval * check.backoff);
+}
+
+/// A linked hub follows its link to another location by itself.
+fn is_linked(view: &HubView, catalog: &LocalCatalog) -> bool {
+    view.backup.link.is_some() || catalog.backups.links.iter().any(|it| it.hub == view.name)
 }
 
 fn is_written_by(history: &History, archive: &str) -> bool {
@@ -160,15 +166,29 @@ impl ObjectStores {
                 if url == view.backup.url && !catalog.owns(history) {
                     claim(view, history, &histories, &catalog).await?;
                 }
+                if record.incarnation == incarnation(view) && !is_linked(view, &catalog) {
+                    is_saved &= self.end_missed_link(url, history).await?;
+                }
                 let mut history = history.clone();
                 history.push(record);
-                is_saved &= history.save(&self.bucket(url)?).await?;
+                is_saved = is_saved && history.save(&self.bucket(url)?).await?;
             }
             if is_saved {
                 return Ok(true);
             }
         }
         Err(Error::Unavailable(format!("histories/{} does not accept a new record", view.name)).into())
+    }
+
+    /// Ends a link that a lost catalog has left in `url`. Returns `false` if another record came first.
+    async fn end_missed_link(&self, url: &str, history: &History) -> Result<bool, OperationError> {
+        let store = LinkStore::new(self.bucket(url)?, &history.hub);
+        match store.newest().await? {
+            Some(link) if link.state() != State::Ended && link.owner.cluster == history.head().cluster => {
+                Ok(store.append(&link.next(State::Ended)).await?)
+            }
+            Some(_) | None => Ok(true),
+        }
     }
 
     /// Ends the hub's own history, so that a restore from there does not take it for the owner's.

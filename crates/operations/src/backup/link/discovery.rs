@@ -83,9 +83,6 @@ impl BackupService {
         let Some(record) = LinkStore::new(bucket, &hub.name).newest().await? else { return Ok(true) };
         let is_owner = record.is_owned_by(cluster, hub.lineage().0) && record.state() != State::Ended;
         let was_owner = record.transfers.iter().any(|transfer| transfer.archive == hub.backup.archive);
-        if hub.backup.link.is_none() && !Box::pin(self.settle_missed_move(hub, cluster, &record)).await? {
-            return Ok(false);
-        }
         // A catalog recovery can keep the hub's configuration and lose its link.
         if (!is_owner && !was_owner && hub.backup.link.is_none()) || self.stores.has_lost_fork(hub).await {
             let has_forked = self.node.catalog().backups().await?.branches.contains(&hub.backup.archive);

@@ -13,7 +13,6 @@ use archive::history::{self, Cause, History, LINK_CLAIMANT};
 use archive::link::{LinkStore, Moved, Record, State, Transfer};
 use archive::objects::Claim;
 use engine::catalog::backup::{LinkRow, LinkStep, PendingFence, SupersededName};
-use engine::catalog::recovery::Trigger;
 use engine::catalog::{Command, HubView};
 use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
 use engine::time::Timestamp;
@@ -75,45 +74,6 @@ impl Job for FenceJob {
             let is_lost = service.now().since(fence.since.into()) > LOST_AFTER;
             Ok(Next::Pause(if is_lost { RETRY_LOST_EVERY } else { RETRY_EVERY }))
         })
-    }
-}
-
-impl BackupService {
-    /// Fences a link that was created and moved to another store while the survivors of a cluster recovery were down.
-    ///
-    /// The hub does not read that store, as after a forced deletion. Returns whether nothing is left to do.
-    pub(super) async fn settle_missed_move(
-        &self,
-        view: &HubView,
-        cluster: &str,
-        last: &Record,
-    ) -> Result<bool, OperationError> {
-        if last.moved.is_none() || last.owner.cluster != cluster {
-            return Ok(true);
-        }
-        let (mut url, hub) = (view.backup.url.clone(), &view.name);
-        let histories = self.stores.histories(&url, hub).await?;
-        let started = histories.of_archive(&last.archive).and_then(|it| it.founding(&last.archive));
-        let Some(since) = started.map(history::Record::time).filter(|at| view.created <= *at) else {
-            return Ok(true);
-        };
-        let recoveries = self.stores.local_catalog().await?.recoveries;
-        if !recoveries.iter().any(|it| it.trigger() == Trigger::Offline && Timestamp::from(it.began) > since)
-        {
-            return Ok(true);
-        }
-        let mut newest = last.clone();
-        for _ in 0..MOVES_MAX {
-            let (Some(to), Some(own)) = (newest.moved.clone(), newest.continuation(&url)) else { break };
-            let store = self.stores.link_store_at(&to.url, hub)?;
-            (newest, url) = (store.read_on(own.number).await?, to.url);
-            if newest.moved.is_none() || newest.owner.cluster != cluster {
-                let fence =
-                    PendingFence { hub: hub.clone(), url, since: since.into(), ..PendingFence::default() };
-                return Box::pin(Attempt { service: self, fence: &fence, own }.fence_standby()).await;
-            }
-        }
-        Ok(false)
     }
 }
 

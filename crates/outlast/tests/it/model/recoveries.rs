@@ -156,7 +156,7 @@ impl World {
             job => Ok(job),
         });
         if decision == "restore" {
-            let (_, state) = self.replace_from(&json!({"from": self.url()}));
+            let (_, state) = self.replace_from(&json!({}));
             self.thaw(state);
         } else {
             self.history.branch(state);
@@ -222,6 +222,13 @@ fn recover_after(world: &mut World, operations: &[Operation]) -> (Client, Client
 fn a_survivor_ends_a_link_whose_move_it_has_missed() {
     let mut world = World::start(0, Topology::Replicated);
     let (_, standby) = recover_after(&mut world, &[Operation::Link, Operation::MoveBackup]);
+    standby.wait_for("links", &|it| items(&it["links"]).is_empty());
+}
+
+#[test]
+fn a_survivor_ends_a_link_in_a_location_that_it_has_missed() {
+    let mut world = World::start(0, Topology::Replicated);
+    let (_, standby) = recover_after(&mut world, &[Operation::MoveUnlinked, Operation::Link]);
     standby.wait_for("links", &|it| items(&it["links"]).is_empty());
 }
 
