@@ -314,15 +314,19 @@ impl Recovered {
             let problem = format!(
                 "task hub {name:?} has a newer archive {archive} ({cause} at {at}), whose writes the survivors lack"
             );
-            let replay = format!("outlast backup replay {hub} --archive {}", shell_word(archive));
             match (self.kept(name), place.replay_since.map(show_time)) {
-                (Some(_), Some(since)) => omission(
-                    format!(
-                        "{problem}. A replay cannot resubmit those before its first restore point, {since}"
-                    ),
-                    format!("{replay} --from {} --since {since}", shell_word(url)),
+                (Some(_), Some(since)) => {
+                    let source = format!("--from {} --archive {}", shell_word(url), shell_word(archive));
+                    let problem = format!(
+                        "{problem}. A replay cannot resubmit those before {since}; `outlast hub restore {hub} {source} \
+                         --as {name:.44}-missed` shows them all"
+                    );
+                    omission(problem, format!("outlast backup replay {hub} {source} --since {since}"))
+                }
+                (Some(_), None) if !self.is_elsewhere(name, url) => omission(
+                    problem,
+                    format!("outlast backup replay {hub} --archive {}", shell_word(archive)),
                 ),
-                (Some(_), None) if !self.is_elsewhere(name, url) => omission(problem, replay),
                 // After a move, the archive to restore is in the new location.
                 (None, _) if last.moved_to.is_empty() => omission(problem, self.restore(name, url, archive)),
                 (Some(_) | None, _) => omission(problem, list(url)),

@@ -213,6 +213,15 @@ impl HubHistory {
     fn explain(&self, at: Option<Timestamp>, ranges: &[RestoreRange]) -> String {
         let before = ranges.iter().map(|it| it.to).filter(|to| at.is_none_or(|at| *to < at)).max();
         let after = ranges.iter().map(|it| it.from).filter(|from| at.is_some_and(|at| at < *from)).min();
+        let moved_to = self.histories.all.last().map(|it| &it.head().moved_to).filter(|it| !it.is_empty());
+        if let Some(url) = moved_to.filter(|_| after.is_none()) {
+            let last = before.map(|it| format!("its latest restore point here is {}, and ", show_time(it)));
+            return format!(
+                "{}its backup has moved; pass --from {}",
+                last.unwrap_or_default(),
+                api::shell_word(url)
+            );
+        }
         match (before.map(show_time), after.map(show_time)) {
             (Some(before), _) if at.is_none() => {
                 let branch = self.histories.all.last().and_then(|it| it.head().cut_at);

@@ -4,6 +4,7 @@ mod expiry;
 mod fork;
 mod locations;
 mod lookup;
+mod moves;
 mod ownership;
 mod reused_names;
 mod takeover;
@@ -35,7 +36,7 @@ impl ObjectStores {
         Ok(Histories::load_with(&bucket, hub, &self.hub_names).await?)
     }
 
-    pub(super) async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
+    async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
         let catalog = self.node.catalog();
         Ok(LocalCatalog {
             hubs: catalog.hubs().await?,

@@ -64,6 +64,10 @@ impl ObjectStores {
         catalog: &LocalCatalog,
     ) -> Result<(), OperationError> {
         let head = history.head();
+        // A stale catalog seems to own a departure once its hub has another archive, and that proves nothing.
+        if head.cause() == Cause::Detached && catalog.owns(history) {
+            return Ok(());
+        }
         let is_free =
             catalog.owns(history) || head.cause() == Cause::Deleted || history.is_expired(&head.archive);
         let archive = if is_free { String::new() } else { head.archive.clone() };

@@ -11,6 +11,7 @@ use engine::partition::maintenance::forked_archive;
 use engine::time::Timestamp;
 use procedures::OperationError;
 
+use super::moves::move_warning;
 use super::watcher::CHECK_INTERVALS;
 use crate::backup::link::unfenced;
 use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
@@ -37,15 +38,6 @@ async fn owner_activity(histories: &Histories, history: &History) -> Result<Acti
         Some((archive, _)) => activity(archive).await,
         None => Ok(Activity::default()),
     }
-}
-
-/// Says that an archive's hub has since continued in a location other than `own_url`.
-fn move_warning(histories: &Histories, archive: &str, own_url: &str) -> Option<String> {
-    let history = histories.of_archive(archive)?;
-    let to = Some(&history.head().moved_to).filter(|it| !it.is_empty() && *it != own_url)?;
-    let left = history.owners().rev().take_while(|it| it.cause() == Cause::Detached).last()?;
-    let (at, to) = (show_time(left.time()), shell_word(to));
-    Some(format!("The backup left this location by {at}. For later writes, pass --from {to}."))
 }
 
 impl BackupService {
@@ -198,11 +190,6 @@ impl BackupService {
         let (left, mut ends_in) = (silence.saturating_sub(self.now().since(last.min(view.created))), None);
         let why = if let Some(claim) = history.claim.as_ref().filter(|it| it.by != me) {
             format!("another cluster began to take it over at {}", show_time(claim.at.into()))
-        } else if head.archive != taken || has_uploaded {
-            format!(
-                "its source, cluster {cluster}, has uploaded to archive {} since the restore",
-                head.archive
-            )
         } else if head.cause() == Cause::Detached && head.moved_to.is_empty() {
             format!(
                 "its source, cluster {cluster}, has disabled its backup, so the store cannot show whether it runs"
@@ -212,6 +199,11 @@ impl BackupService {
             format!(
                 "its backup has moved to {url}, and this restore lacks the writes since then. To get them, run \
                  `outlast hub restore {name} --from {url} --replace`"
+            )
+        } else if head.archive != taken || has_uploaded {
+            format!(
+                "its source, cluster {cluster}, has uploaded to archive {} since the restore",
+                head.archive
             )
         } else if origin.is_cluster_restore() || head.cause() == Cause::Deleted || left.is_zero() {
             return Ok(None);

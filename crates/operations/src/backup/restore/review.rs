@@ -112,8 +112,9 @@ impl BackupService {
 
     /// The cuts at the requested time, or else at the newest time that every hub has archived.
     async fn common_points(&self, hubs: &[(Selector, Target)]) -> Result<Vec<RestorePoint>, OperationError> {
-        let mut points = Vec::new();
+        let (mut points, mut selectors) = (Vec::new(), Vec::new());
         for (selector, _) in hubs {
+            let selector = Box::pin(self.follow_moves(selector)).await?;
             if selector.from.is_none() && selector.archive.is_none() {
                 // Brings the newest cut and the preview up to date. A hub that is lost or down is restored without it.
                 drop(
@@ -124,11 +125,12 @@ impl BackupService {
                     .await,
                 );
             }
-            points.push(self.restore_point(selector).await?);
+            points.push(self.restore_point(&selector).await?);
+            selectors.push(selector);
         }
         if points.len() > 1 {
             let at = points.iter().map(|point| point.cut.at).min();
-            for ((selector, _), point) in hubs.iter().zip(&mut points) {
+            for (selector, point) in selectors.iter().zip(&mut points) {
                 if selector.at.is_none() {
                     *point = self.archived_point(&Selector { at, ..selector.clone() }).await?;
                 }

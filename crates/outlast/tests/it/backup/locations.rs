@@ -40,13 +40,29 @@ fn an_old_disk_that_has_missed_a_move_freezes_and_can_take_over_in_the_new_locat
     create(&server, "orders");
     server.stop();
 
-    run(&old, &format!("hub restore orders --from {second} --replace --no-preview --yes"));
+    // A restore of its own data stays a takeover, however often it is repeated.
+    for _ in 0..2 {
+        run(&old, &format!("hub restore orders --from {first} --replace --no-preview --yes"));
+        refused(&old, "hub thaw orders --yes", &format!("has moved to {second}"));
+    }
+    run(&old, "hub restore orders --replace --no-preview --yes");
     run(&old, "hub thaw orders --yes --force");
     assert_eq!(instances(&old, "orders"), ["first", "later"]);
     create(&old, "orders");
     server.restart();
     assert_frozen(&server);
     start(&old, "orders", "last");
+    create(&old, "orders");
+
+    refused(
+        &server,
+        &format!("hub restore orders --from {second} --replace --yes"),
+        &format!("--from {first}"),
+    );
+    run(&server, "hub restore orders --replace --no-preview --yes");
+    run(&server, "hub thaw orders --yes --force");
+    assert_eq!(instances(&server, "orders"), ["first", "last", "later"]);
+    assert_frozen(&old);
 }
 
 #[test]

@@ -302,7 +302,14 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     other.kill_and_restart();
     start(&other, "orders", "taken");
     run(&other, "backup create orders");
-    assert_eq!(instances(&other, "orders"), ["kept", "moved", "taken"]);
+
+    // The printed remedy takes the hub back with the owner's writes.
+    run(north, "hub restore orders --replace --no-preview --yes");
+    assert_eq!(instances(north, "orders"), ["kept", "moved", "taken"]);
+    let thaw = run(north, "hub thaw orders --yes --force --accept-single-copy");
+    assert!(thaw["supersedes"].is_string(), "{thaw}");
+    other.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
+    start(north, "orders", "back");
 }
 
 #[test]
