@@ -118,15 +118,17 @@ impl BackupService {
                     plan.warnings.extend(origin.fences.iter().map(unfenced::announce));
                 }
             }
-            plan.warnings.push(format!(
-                "The thaw takes the hub over from cluster {}. If that cluster runs, it accepts writes until it next \
-                 reads the store, for up to {:?}, and then freezes the hub permanently. To test the backup, pass \
-                 --rehearsal.",
-                head.cluster,
-                self.node.config().backup.interval * CHECK_INTERVALS
-            ));
+            plan.warnings.push(self.takeover_warning(&head.cluster));
         }
         Ok(())
+    }
+
+    fn takeover_warning(&self, cluster: &str) -> String {
+        format!(
+            "The thaw takes the hub over from cluster {cluster}. If that cluster runs, it accepts writes until it next \
+             reads the store, for up to {:?}, and then freezes the hub permanently. To test the backup, pass --rehearsal.",
+            self.node.config().backup.interval * CHECK_INTERVALS
+        )
     }
 
     /// A superseded hub does not lose its fence by moving its backup. If the former store is down, the thaw says so.

@@ -54,11 +54,6 @@ fn an_old_disk_that_has_missed_a_move_freezes_and_can_take_over_in_the_new_locat
     start(&old, "orders", "last");
     create(&old, "orders");
 
-    refused(
-        &server,
-        &format!("hub restore orders --from {second} --replace --yes"),
-        &format!("--from {first}"),
-    );
     run(&server, "hub restore orders --replace --no-preview --yes");
     run(&server, "hub thaw orders --yes --force");
     assert_eq!(instances(&server, "orders"), ["first", "last", "later"]);

@@ -285,7 +285,7 @@ fn recover_north(nodes: &mut Nodes) -> Value {
 
 #[test]
 fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() {
-    let (mut nodes, [_, new]) = miss_a_move();
+    let (mut nodes, [old, new]) = miss_a_move();
     let mut other = Server::start(&nodes.scratch.join("other"));
     run(&other, &format!("cluster restore --from {new} --yes"));
     run(&other, "hub thaw orders --yes");
@@ -310,6 +310,14 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     assert!(thaw["supersedes"].is_string(), "{thaw}");
     other.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
     start(north, "orders", "back");
+    run(north, "backup create orders");
+    refused(
+        &other,
+        &format!("hub restore orders --from {new} --replace --yes"),
+        &format!("pass --from {old}"),
+    );
+    run(&other, "hub restore orders --replace --no-preview --yes");
+    assert_eq!(instances(&other, "orders"), ["back", "kept", "moved", "taken"]);
 }
 
 #[test]
