@@ -289,6 +289,15 @@ impl World {
         self.history.branches.iter_mut().for_each(|it| it.created.clear());
     }
 
+    /// Deletes the link on the owner, as a recovery plan advises before a replacement. The standby keeps running.
+    pub(super) fn end_link(&mut self) {
+        self.end_fault();
+        self.must("link delete", &|it| call_once(it, &format!("DELETE {LINK}"), &Value::Null, 404));
+        for side in [self.owner.client(), self.standby().cluster.client()] {
+            side.wait_for("links", &|it| items(&it["links"]).is_empty());
+        }
+    }
+
     /// An old owner that has not returned becomes the rival.
     pub(super) fn unlink(&mut self) {
         let Standby { cluster, unreported } = self.standby.take().unwrap();

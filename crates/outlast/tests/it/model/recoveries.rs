@@ -103,9 +103,17 @@ impl World {
             self.decide(&before["instances"]);
         } else if lacks_source || plan["missed"].to_string().contains(&self.history.live().archive) {
             self.history.may_lack_log = true;
+            let is_linked = plan["missed"].to_string().contains("outlast link delete orders");
+            if is_linked {
+                self.end_link();
+            }
             let (_, state) =
                 self.replace_from(&json!({"from": self.url(), "archive": self.history.live().archive}));
             self.thaw(state);
+            if is_linked {
+                self.back_up("");
+                self.join();
+            }
         }
         self.follow_missed_move();
     }
