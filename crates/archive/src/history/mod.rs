@@ -9,6 +9,7 @@ mod derive;
 mod expiry;
 mod locations;
 mod record;
+mod search;
 mod store;
 mod succession;
 
@@ -17,8 +18,9 @@ use std::collections::BTreeMap;
 pub use activity::activity;
 use engine::time::Timestamp;
 pub use expiry::{expiry_time, is_pinned, objects_of};
-pub use locations::{LOCATIONS_MAX, OtherLocations};
+pub use locations::OtherLocations;
 pub use record::{Cause, Record};
+pub use search::{LOCATIONS_MAX, LocationSearch};
 pub use store::HubNames;
 pub use succession::{Decision, LocalCatalog, incarnation};
 

@@ -1,0 +1,82 @@
+//! Finds a hub's histories in other locations. Each location has a history of its own, and their records name each other.
+
+use std::collections::BTreeSet;
+
+use super::{Cause, Histories, History, Record};
+
+/// Bounds the search, whatever the stores contain.
+pub const LOCATIONS_MAX: usize = 64;
+
+/// A search from one location of a hub through its others. The caller reads the stores.
+#[derive(Debug, Default)]
+pub struct LocationSearch {
+    /// Where the search began.
+    start: String,
+    /// Of the hub, and of its predecessors and successors in the histories read so far.
+    pub(super) incarnations: BTreeSet<String>,
+    pub(super) clusters: BTreeSet<String>,
+    /// Every other location that is named, and how many of them were handed out.
+    pub(super) urls: Vec<String>,
+    visited: usize,
+}
+
+impl LocationSearch {
+    /// It knows nothing of the hub until it [follows](Self::follow) a history.
+    pub fn new(start: &str) -> Self {
+        Self { start: start.to_owned(), ..Self::default() }
+    }
+
+    /// Adds a location that no history may name.
+    pub fn add(&mut self, url: &str) {
+        let is_new = !url.is_empty() && url != self.start && self.urls.iter().all(|it| it != url);
+        if is_new && self.urls.len() < LOCATIONS_MAX {
+            self.urls.push(url.to_owned());
+        }
+    }
+
+    /// The next location to read.
+    pub fn next_url(&mut self) -> Option<String> {
+        let url = self.urls.get(self.visited)?.clone();
+        self.visited += 1;
+        Some(url)
+    }
+
+    /// The hub's histories at `url`. A hub that was replaced while that store was down is known only by its cluster.
+    pub fn find<'a>(&self, url: &str, histories: &'a Histories) -> Vec<&'a History> {
+        let mut found = Vec::from_iter(&histories.all);
+        found.retain(|history| history.owners().any(|it| self.incarnations.contains(&it.incarnation)));
+        if found.is_empty() && url != self.start {
+            found.extend(histories.all.iter().rfind(|it| self.clusters.iter().any(|id| it.involves(id))));
+        }
+        found
+    }
+
+    /// Adds the locations that a history of the hub names.
+    pub fn follow(&mut self, history: &History) {
+        for record in self.records(history) {
+            self.incarnations.extend(Some(record.incarnation.clone()).filter(|it| !it.is_empty()));
+            self.clusters.insert(record.cluster.clone());
+            record.former_locations.iter().chain([&record.moved_to]).for_each(|url| self.add(url));
+        }
+    }
+
+    /// Leaves out the earlier and later hubs of this name, whose lineages and locations are unrelated.
+    pub fn records<'a>(&self, history: &'a History) -> Vec<&'a Record> {
+        let mut records = Vec::from_iter(history.owners());
+        let is_known = |it: &&Record| self.incarnations.contains(&it.incarnation);
+        let starts_hub = |it: &Record| {
+            matches!(it.cause(), Cause::Enabled | Cause::Restored)
+                && !it.is_derived
+                && history.founding(&it.parent).is_none()
+        };
+        let has_moved_in =
+            |it: &Record| it.former_locations.iter().any(|url| self.urls.contains(url) || *url == self.start);
+        if let Some(last) = records.iter().rposition(is_known) {
+            let later = records.iter().skip(last + 1).position(|it| starts_hub(it) && !has_moved_in(it));
+            records.truncate(later.map_or(usize::MAX, |at| last + 1 + at));
+        }
+        let first = records.iter().position(is_known).map_or(records.len(), |at| at + 1);
+        let start = records.iter().take(first).rposition(|it| starts_hub(it));
+        records.split_off(start.unwrap_or(0))
+    }
+}
