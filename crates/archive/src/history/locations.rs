@@ -62,7 +62,11 @@ impl OtherLocations {
     /// The hub's other histories at `url`.
     pub fn find<'a>(&self, url: &str, histories: &'a Histories) -> Vec<&'a History> {
         if let Some(origin) = self.hub.origin.as_ref().filter(|_| self.source_only.as_deref() == Some(url)) {
-            return Vec::from_iter(histories.of_archive(&origin.archive));
+            // Release 0.1.0 restored another cluster's hub under its own name as a copy.
+            let continues = |it: &&History| {
+                origin.supersedes || origin.attested || self.search.clusters.iter().any(|id| it.involves(id))
+            };
+            return Vec::from_iter(histories.of_archive(&origin.archive).filter(continues));
         }
         let (mut found, own) = (self.search.find(url, histories), &self.hub.backup);
         found.retain(|it| url != own.url || it.founding(&own.archive).is_none());

@@ -1,8 +1,10 @@
 //! Which hub continues when its histories in several locations name different owners.
 
-use archive::history::{Cause, Decision, History, LocalCatalog, OtherLocations, Record, incarnation};
+use archive::history::{
+    Cause, Decision, Histories, History, LocalCatalog, OtherLocations, Record, incarnation,
+};
 use engine::catalog::HubView;
-use engine::catalog::backup::{BackupConfig, Backups};
+use engine::catalog::backup::{BackupConfig, Backups, Origin};
 use engine::catalog::recovery::{RecoveryJob, Trigger};
 use engine::id::HubId;
 
@@ -162,4 +164,18 @@ fn neither_a_later_hub_of_the_name_nor_a_deleted_one_affects_the_owner() {
     assert_eq!(outcome(search.decide(&catalog(&restored, None), &new)), "yield");
     new.push(promoted.followed_by(Cause::Deleted, time(30)));
     assert_eq!(outcome(search.decide(&catalog(&restored, None), &new)), "nothing");
+}
+
+#[test]
+fn a_restored_hub_looks_at_its_source_only_if_it_continues_that_hub() {
+    for (cluster, supersedes, expected) in [("y", false, 0), ("y", true, 1), ("x", false, 1)] {
+        let origin = Origin { url: "a".into(), archive: "a1".into(), supersedes, ..Default::default() };
+        let restored = HubView { origin: Some(origin), ..hub(cluster, "", "none") };
+        let source = Histories {
+            all: vec![history(&[record("x", Cause::Enabled, "a1", 1, 1)])],
+            ..Default::default()
+        };
+        let search = OtherLocations::new(&restored, cluster, None);
+        assert_eq!(search.find("a", &source).len(), expected, "{cluster} {supersedes}");
+    }
 }
