@@ -69,7 +69,7 @@ pub struct BackupChange {
     pub after: Option<BackupLocation>,
     /// Existing task hubs that receive the new default, because they were never configured.
     pub inherited_by: Vec<String>,
-    /// Risks of the new location.
+    /// Risks of the new location, and whether the former one has missed the change.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// False for a dry run.
@@ -267,6 +267,9 @@ pub struct FreezeReceipt {
     /// If present, the blocker ends after this time, unless the source uploads again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocker_ends_in_ms: Option<u64>,
+    /// The source's other backup locations that could not be read. They do not stop the thaw.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// False for a dry run.
     pub applied: bool,
 }

@@ -83,6 +83,7 @@ async fn thaw(
         supersedes: plan.supersedes.map(|origin| origin.taken_archive().to_owned()),
         blocker_ends_in_ms: plan.blocker.as_ref().and_then(|it| it.ends_in?.as_millis().try_into().ok()),
         blocker: plan.blocker.map(|it| it.why),
+        warnings: plan.warnings,
         applied,
     }))
 }

@@ -15,7 +15,7 @@ use node::catalog::layout::VotersOf;
 use procedures::OperationError;
 use runtime::observe::codes;
 
-use super::history::{Blocker, Ownership, fork_error};
+use super::history::{Blocker, Ownership, SourceCheck, fork_error};
 use super::{BackupService, require_cluster_version};
 
 /// How long a leader has to report its voters.
@@ -36,6 +36,8 @@ pub struct Thaw {
     pub supersedes: Option<Origin>,
     /// Why that cluster may be running. The operator must override this explicitly.
     pub blocker: Option<Blocker>,
+    /// What could not be checked about that cluster.
+    pub warnings: Vec<String>,
 }
 
 impl BackupService {
@@ -91,11 +93,11 @@ impl BackupService {
                     hub.partition_ids().filter(|it| voters(*it) < view.replicas_min as usize).count();
             }
             let supersedes = view.origin.clone().filter(|origin| origin.supersedes && is_restored);
-            let blocker = match &supersedes {
+            let SourceCheck { blocker, warnings } = match &supersedes {
                 Some(origin) => self.check_takeover(&view, origin).await?,
-                None => None,
+                None => SourceCheck::default(),
             };
-            Ok(Thaw { view, reasons, under_replicated, supersedes, blocker })
+            Ok(Thaw { view, reasons, under_replicated, supersedes, blocker, warnings })
         })
     }
 

@@ -108,7 +108,7 @@ impl Thaw {
             receipt = client.send(api::thaw_hub(name, &query)).await?;
         }
         output::show(&receipt, THAWED, global)?;
-        if let Some(why) = &receipt.blocker {
+        for why in receipt.blocker.iter().chain(&receipt.warnings) {
             global.hint(&format!("warning about {name}: {}", cell::plain(why)));
         }
         hint_dry_run(self.dry_run, global);

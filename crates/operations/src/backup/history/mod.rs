@@ -7,6 +7,8 @@ mod lookup;
 mod moves;
 mod ownership;
 mod reused_names;
+mod source_check;
+mod survey;
 mod takeover;
 mod watcher;
 
@@ -18,7 +20,8 @@ pub use lookup::HubHistory;
 pub(super) use ownership::Ownership;
 use procedures::OperationError;
 use runtime::tasks::Supervisor;
-pub use takeover::Blocker;
+pub use source_check::Blocker;
+pub(super) use source_check::SourceCheck;
 
 use super::{BackupService, ObjectStores};
 

@@ -1,0 +1,131 @@
+//! Checks at the thaw of a takeover whether its source may still be running.
+
+use std::time::Duration;
+
+use api::shell_word;
+use archive::history::{Cause, incarnation};
+use archive::{Error, show_time};
+use engine::catalog::HubView;
+use engine::catalog::backup::Origin;
+use engine::time::Timestamp;
+use procedures::OperationError;
+
+use super::survey::owner_activity;
+use super::watcher::CHECK_INTERVALS;
+use crate::backup::BackupService;
+
+/// Upload intervals within which even an idle owner writes a head.
+const SILENT_INTERVALS: u32 = CHECK_INTERVALS + 3;
+/// How long a thaw waits for the store before it asks the operator to decide.
+const STORE_WAIT: Duration = Duration::from_secs(20);
+
+/// Why a takeover needs more than the operator's attestation.
+#[derive(Debug, Clone)]
+pub struct Blocker {
+    /// What was observed.
+    pub why: String,
+    /// Set if waiting this long suffices, unless the source uploads again.
+    pub ends_in: Option<Duration>,
+    /// The owner's archive; `None` if the history cannot be read.
+    pub(in crate::backup) head: Option<String>,
+}
+
+/// What a thaw has found out about the source of a takeover.
+#[derive(Debug, Default)]
+pub(in crate::backup) struct SourceCheck {
+    pub(in crate::backup) blocker: Option<Blocker>,
+    /// The locations that could not be checked.
+    pub(in crate::backup) warnings: Vec<String>,
+}
+
+/// Says how to get the writes in another location.
+fn restore_from(hub: &str, url: &str) -> String {
+    format!("`outlast hub restore {hub} --from {} --replace`", shell_word(url))
+}
+
+impl BackupService {
+    /// Looks for signs that the owner has run since the restore. Fails if a third cluster has taken over meanwhile.
+    pub(in crate::backup) async fn check_takeover(
+        &self,
+        view: &HubView,
+        origin: &Origin,
+    ) -> Result<SourceCheck, OperationError> {
+        let cause = match tokio::time::timeout(STORE_WAIT, Box::pin(self.find_blocker(view, origin))).await {
+            Ok(Err(OperationError::Archive(error))) => error.to_string(),
+            Err(_) => format!("the backup store did not respond within {STORE_WAIT:?}"),
+            Ok(found) => return found,
+        };
+        let why = format!("its source cannot be checked or fenced: {cause}");
+        Ok(SourceCheck { blocker: Some(Blocker { why, ends_in: None, head: None }), warnings: Vec::new() })
+    }
+
+    async fn find_blocker(&self, view: &HubView, origin: &Origin) -> Result<SourceCheck, OperationError> {
+        let (taken, me) = (origin.taken_archive(), incarnation(view));
+        let histories = self.stores.histories(origin.taken_url(), &view.name).await?;
+        let history =
+            histories.of_archive(taken).ok_or_else(|| Error::Missing(format!("archives/{taken}")))?;
+        let (head, planned) = (history.head(), origin.takeover.as_deref());
+        // An earlier thaw was interrupted.
+        if head.incarnation == me || head.archive == view.backup.archive {
+            return Ok(SourceCheck::default());
+        }
+        if history
+            .after(taken)
+            .any(|it| it.cause().is_transfer() && (planned.is_some() || it.time() > view.created))
+        {
+            return Err(OperationError::Superseded(view.name.clone()));
+        }
+        let (seen, cluster) = (owner_activity(&histories, history).await?, &head.cluster);
+        let catalog = self.stores.local_catalog().await?;
+        let own = catalog.hubs.iter().filter(|it| it.id == view.id);
+        let more = own.flat_map(|it| it.former_locations.iter().chain([&it.backup.url])).chain([&origin.url]);
+        let more = Vec::from_iter(more.map(String::as_str));
+        let survey = Box::pin(self.stores.survey((origin.taken_url(), history), &seen, &more)).await;
+        if survey.is_taken_over(origin.lineage, &catalog) {
+            return Err(OperationError::Superseded(view.name.clone()));
+        }
+        let warnings = survey.warnings().collect();
+        let last = Timestamp::from(seen.at).max(head.time());
+        let has_uploaded = planned.map_or(last > view.created, |it| it.seen != seen)
+            && !archive::mutants::active("takeover-ignores-uploads");
+        let silence = self.node.config().backup.interval * SILENT_INTERVALS;
+        let (left, mut ends_in) = (silence.saturating_sub(self.now().since(last.min(view.created))), None);
+        let why = if let Some(claim) = history.claim.as_ref().filter(|it| it.by != me) {
+            format!("another cluster began to take it over at {}", show_time(claim.at.into()))
+        } else if head.cause() == Cause::Detached && head.moved_to.is_empty() {
+            format!(
+                "its source, cluster {cluster}, has disabled its backup, so the store cannot show whether it runs"
+            )
+        } else if head.cause() == Cause::Detached {
+            let (url, restore) = (shell_word(&head.moved_to), restore_from(&view.name, &head.moved_to));
+            format!(
+                "its backup has moved to {url}, and this restore lacks the writes since then. To get them, run {restore}"
+            )
+        } else if let Some(later) = survey.later(&catalog) {
+            let (cluster, url, at) = (&later.last.cluster, shell_word(&later.url), show_time(later.uploaded));
+            format!(
+                "cluster {cluster} has backed it up to {url} at {at}, and this restore lacks those writes. To restore \
+                 them instead, run {}",
+                restore_from(&view.name, &later.url)
+            )
+        } else if head.archive != taken || has_uploaded {
+            format!(
+                "its source, cluster {cluster}, has uploaded to archive {} since the restore",
+                head.archive
+            )
+        } else if origin.is_cluster_restore() || head.cause() == Cause::Deleted || left.is_zero() {
+            return Ok(SourceCheck { blocker: None, warnings });
+        } else {
+            // Nobody has declared that cluster lost, and the operator may have wanted a copy.
+            ends_in = Some(left);
+            format!(
+                "its source, cluster {cluster}, was running at {}, less than {silence:?} ago",
+                show_time(last)
+            )
+        };
+        Ok(SourceCheck {
+            blocker: Some(Blocker { why, ends_in, head: Some(head.archive.clone()) }),
+            warnings,
+        })
+    }
+}

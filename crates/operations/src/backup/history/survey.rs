@@ -1,0 +1,156 @@
+//! Reads a hub's other locations for a takeover. The store that it restores from may have missed the hub's departure.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use archive::history::{Cause, Histories, History, LocalCatalog, LocationSearch, Record, activity};
+use engine::catalog::backup::Activity;
+use engine::time::Timestamp;
+use futures_util::StreamExt;
+use futures_util::future::try_join_all;
+use futures_util::stream::FuturesUnordered;
+use procedures::OperationError;
+
+use crate::backup::ObjectStores;
+
+/// How long the other locations have to answer. A former one may be gone permanently.
+const SURVEY_WAIT: Duration = Duration::from_secs(8);
+
+/// A history of the hub in another location.
+#[derive(Debug)]
+pub(super) struct Sighting {
+    pub(super) url: String,
+    history: History,
+    /// Without those of other hubs of the name.
+    records: Vec<Record>,
+    pub(super) last: Record,
+    /// When the hub last uploaded there.
+    pub(super) uploaded: Timestamp,
+}
+
+impl Sighting {
+    fn is_local(&self, catalog: &LocalCatalog) -> bool {
+        catalog.owns(&self.history) || catalog.hubs.iter().any(|it| it.backup.archive == self.last.archive)
+    }
+}
+
+/// What the other locations show about the hub of one history.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// When the hub last uploaded in that history.
+    uploaded: Timestamp,
+    sightings: Vec<Sighting>,
+    /// The cause, by URL.
+    unread: BTreeMap<String, String>,
+}
+
+impl Survey {
+    /// The history in which another cluster has continued the hub last, unless it is the surveyed one.
+    pub(super) fn later(&self, catalog: &LocalCatalog) -> Option<&Sighting> {
+        // An outranked copy may have uploaded last, and then points to the owner.
+        let is_last = |it: &Record| it.moved_to.is_empty() || self.unread.contains_key(&it.moved_to);
+        let foreign = self.sightings.iter().filter(|it| is_last(&it.last) && !it.is_local(catalog));
+        foreign.filter(|it| it.uploaded > self.uploaded).max_by_key(|it| it.uploaded)
+    }
+
+    /// Whether an archive is in a history from which the hub has gone on to the surveyed one.
+    pub(super) fn has_left(&self, archive: &str) -> bool {
+        self.sightings.iter().any(|it| it.history.founding(archive).is_some() && it.uploaded < self.uploaded)
+    }
+
+    pub(super) fn highest_lineage(&self) -> u64 {
+        self.sightings.iter().flat_map(|it| &it.records).map(|it| it.lineage).max().unwrap_or(0)
+    }
+
+    /// Whether another cluster has taken the hub over with at least this lineage.
+    pub(super) fn is_taken_over(&self, lineage: u64, catalog: &LocalCatalog) -> bool {
+        let live =
+            self.sightings.iter().filter(|it| it.last.cause() != Cause::Deleted && !it.is_local(catalog));
+        live.flat_map(|it| &it.records).any(|it| it.cause().is_transfer() && it.lineage >= lineage)
+    }
+
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.unread.iter().map(|(url, why)| {
+            format!(
+                "It is unknown whether the source has later writes in {url}, which it has used too: {why}"
+            )
+        })
+    }
+}
+
+pub(super) async fn owner_activity(
+    histories: &Histories,
+    history: &History,
+) -> Result<Activity, archive::Error> {
+    match histories.archives.get(&history.head().archive) {
+        Some((archive, _)) => activity(archive).await,
+        None => Ok(Activity::default()),
+    }
+}
+
+/// When the hub last started to write in a history. The record of its end may have been written much later.
+fn last_start<'a>(mut records: impl DoubleEndedIterator<Item = &'a Record>) -> Timestamp {
+    records.rfind(|it| !it.cause().is_end()).map_or(Timestamp::ZERO, Record::time)
+}
+
+impl ObjectStores {
+    /// Surveys the hub of `history`, which is at `url` and has the activity `seen`. Reads the locations `more` too.
+    pub(super) async fn survey(
+        &self,
+        (url, history): (&str, &History),
+        seen: &Activity,
+        more: &[&str],
+    ) -> Survey {
+        let (mut search, mut reads) = (LocationSearch::new(url), FuturesUnordered::new());
+        more.iter().for_each(|url| search.add(url));
+        search.follow(history);
+        let mut survey =
+            Survey { uploaded: last_start(history.owners()).max(seen.at.into()), ..Survey::default() };
+        let walk = async {
+            loop {
+                while let Some(url) = search.next_url() {
+                    survey.unread.insert(url.clone(), format!("no response within {SURVEY_WAIT:?}"));
+                    reads.push(async move { (self.read_location(&url, &history.hub).await, url) });
+                }
+                match reads.next().await {
+                    Some((Ok((histories, uploads)), url)) => {
+                        survey.unread.remove(&url);
+                        for history in search.find(&url, &histories) {
+                            survey.sightings.push(sighting(&search, &url, history, &uploads));
+                            search.follow(history);
+                        }
+                    }
+                    Some((Err(why), url)) => drop(survey.unread.insert(url, why.to_string())),
+                    None => break,
+                }
+            }
+        };
+        drop(tokio::time::timeout(SURVEY_WAIT, Box::pin(walk)).await);
+        survey
+    }
+
+    /// Also returns the time of the last upload to each history's newest archive, by archive id.
+    async fn read_location(
+        &self,
+        url: &str,
+        hub: &str,
+    ) -> Result<(Histories, BTreeMap<String, Timestamp>), OperationError> {
+        let histories = self.histories(url, hub).await?;
+        let reads: Vec<_> = histories.all.iter().map(|it| owner_activity(&histories, it)).collect();
+        let times = try_join_all(reads).await?.into_iter().map(|it| it.at.into());
+        let uploads = histories.all.iter().map(|it| it.head().archive.clone()).zip(times).collect();
+        Ok((histories, uploads))
+    }
+}
+
+fn sighting(
+    search: &LocationSearch,
+    url: &str,
+    history: &History,
+    uploads: &BTreeMap<String, Timestamp>,
+) -> Sighting {
+    let records = Vec::from_iter(search.records(history).into_iter().cloned());
+    let last = records.last().unwrap_or_else(|| history.head()).clone();
+    let uploaded = last_start(records.iter()).max(uploads.get(&last.archive).copied().unwrap_or_default());
+    Sighting { url: url.to_owned(), history: history.clone(), records, last, uploaded }
+}
