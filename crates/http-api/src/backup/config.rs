@@ -86,6 +86,9 @@ async fn change(
     if !dry_run {
         operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?;
         warnings.extend(service.stores().location_warning(&url).await);
+        if let (Some(hub), Some(before)) = (&hub, &before) {
+            warnings.extend(service.stores().record_departure(hub, &before.url).await);
+        }
     }
     let inherits =
         |view: &&HubView| hub.is_none() && after.is_some() && !view.volatile && setting_of(view).is_none();

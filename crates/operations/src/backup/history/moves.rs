@@ -1,12 +1,18 @@
-//! Leads a restore to the location in which a hub's owner has continued.
+//! Records that a hub has left a location, and leads a restore to the one in which its owner has continued.
+
+use std::time::Duration;
 
 use api::shell_word;
 use archive::history::{Cause, Histories, History, LOCATIONS_MAX, Record};
 use archive::show_time;
 use engine::catalog::HubView;
+use futures_util::future::BoxFuture;
 use procedures::OperationError;
 
-use crate::backup::{BackupService, Selector, awaits_takeover};
+use crate::backup::{BackupService, ObjectStores, Selector, awaits_takeover};
+
+/// How long a move waits for the former store, which may be gone.
+const DEPARTURE_WAIT: Duration = Duration::from_secs(5);
 
 /// The departures from a history's newest archive, oldest first. A survivor may have resumed that archive since.
 fn departures(history: &History) -> impl DoubleEndedIterator<Item = &Record> {
@@ -19,6 +25,30 @@ pub(super) fn move_warning(histories: &Histories, archive: &str, own_url: &str) 
     let to = departures(history).map(|it| &it.moved_to).rfind(|it| !it.is_empty() && *it != own_url)?;
     let (at, to) = (show_time(departures(history).next()?.time()), shell_word(to));
     Some(format!("The backup left this location by {at}. For later writes, pass --from {to}."))
+}
+
+impl ObjectStores {
+    /// Records in `url` that a hub has left it. Returns a warning if that store has missed the departure.
+    pub fn record_departure<'a>(&'a self, hub: &'a str, url: &'a str) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async move {
+            let record = async {
+                let (view, _) = self.node.current_hub(hub).await?;
+                if view.backup.url != url && view.drill == 0 {
+                    self.check_ownership(&view, url).await?;
+                }
+                Ok::<(), OperationError>(())
+            };
+            let why = match tokio::time::timeout(DEPARTURE_WAIT, Box::pin(record)).await {
+                Ok(outcome) => outcome.err()?.to_string(),
+                Err(_) => format!("no response within {DEPARTURE_WAIT:?}"),
+            };
+            Some(format!(
+                "{url} has not recorded yet that the hub has left it: {why}. The cluster keeps trying. Until \
+                 `outlast backup list {hub} --from {}` shows `detached`, a takeover from there is not stopped",
+                shell_word(url)
+            ))
+        })
+    }
 }
 
 impl BackupService {
