@@ -86,6 +86,11 @@ impl History {
         self.owners().next_back().unwrap_or(&self.records[0])
     }
 
+    /// Whether the owner's hub still writes this archive.
+    pub fn is_written_by(&self, archive: &str) -> bool {
+        self.head().archive == archive && !self.head().cause().is_end()
+    }
+
     /// The head as of a time.
     pub fn at(&self, time: Timestamp) -> Option<&Record> {
         self.owners().rfind(|it| it.time() <= time)

@@ -22,7 +22,7 @@ pub enum Cause {
     ClusterRestored = 4,
     /// A switchover or failover made the standby the owner.
     Promoted = 5,
-    /// The hub was undeleted, and continues its archive.
+    /// The hub continues its archive, for example after an undelete.
     Resumed = 6,
     /// The hub was deleted.
     Deleted = 7,

@@ -171,11 +171,11 @@ impl LocalCatalog {
             let is_open = self.is_of(head, hub) && !head.cause().is_end();
             return if is_open { Decision::Append(record) } else { Decision::Current };
         }
+        // A derived record does not lead a successor to the former locations.
+        let is_complete = !head.cause().is_end() && (!head.is_derived || hub.former_locations.is_empty());
         match founding {
             None => Decision::Append(own),
-            Some(_) if is_head && !head.cause().is_end() && !history.is_expired(&own.archive) => {
-                Decision::Current
-            }
+            Some(_) if is_head && is_complete && !history.is_expired(&own.archive) => Decision::Current,
             // The order of derived records rests on clocks, which must not freeze a hub.
             Some(_) if is_head || (head.is_derived && head.lineage <= own.lineage) => {
                 Decision::Append(as_cause(Cause::Resumed))

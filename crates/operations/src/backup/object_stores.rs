@@ -16,7 +16,7 @@ use procedures::OperationError;
 use tokio::sync::Semaphore;
 
 use super::frontiers::Frontiers;
-use super::history::ForkChecks;
+use super::history::{AuditedLocations, ForkChecks};
 use super::{TRANSFERS_MAX, off_runtime, store};
 
 const REPORT_WAIT: Duration = Duration::from_secs(10);
@@ -28,6 +28,7 @@ pub struct ObjectStores {
     /// When this process started.
     pub(super) started: engine::time::Timestamp,
     pub(super) hub_names: HubNames,
+    pub(super) audited_locations: tokio::sync::Mutex<AuditedLocations>,
     pub(super) fork_checks: ForkChecks,
     pub(super) frontiers: Frontiers,
     clients: store::Stores,
@@ -43,6 +44,7 @@ impl ObjectStores {
             frontiers: Frontiers::load(&node),
             node,
             hub_names: HubNames::default(),
+            audited_locations: tokio::sync::Mutex::default(),
             fork_checks: ForkChecks::default(),
             clients: store::Stores::default(),
             stagings: Semaphore::new(TRANSFERS_MAX),

@@ -58,7 +58,7 @@ pub fn missed<'a>(
             plan: first.plan,
             at: first.began.into(),
             audit_number: catalog.cluster_settings().await?.audit_head.map_or(0, |it| it.number),
-            hubs: catalog.hubs().await?,
+            hubs: stores.hubs_with_locations().await?,
             backups: catalog.backups().await?,
             credentials: catalog.credentials().await?,
             jobs,

@@ -9,14 +9,15 @@ use archive::Error;
 use archive::history::{Decision, Histories, History, LocalCatalog, OtherLocations, incarnation};
 use archive::link::{LinkStore, State};
 use engine::catalog::HubView;
-use engine::catalog::backup::BackupConfig;
+use engine::catalog::backup::{Activity, BackupConfig};
 use engine::id::HubId;
 use futures_util::future::{BoxFuture, join_all};
 use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::OperationError;
 use runtime::tasks::Supervisor;
 
-use super::ownership::{ROUNDS_MAX, claim};
+use super::ownership::{ROUNDS_MAX, claim, refuses_records};
+use super::survey::owner_activity;
 use super::watcher::CHECK_INTERVALS;
 use crate::backup::link::decode_record;
 use crate::backup::{BackupService, ObjectStores, awaits_takeover, is_in_use};
@@ -31,6 +32,7 @@ struct LocationCheck {
     checks: BTreeMap<HubId, Check>,
 }
 
+#[derive(Default)]
 struct Check {
     /// A change starts the check again.
     config: BackupConfig,
@@ -38,6 +40,21 @@ struct Check {
     due: Option<Duration>,
     /// Upload intervals between the last two attempts.
     backoff: u32,
+    rivals: Rivals,
+}
+
+/// The last activity of each later owner that only a derived record names, by archive.
+type Rivals = BTreeMap<String, Activity>;
+
+/// What one other location needs next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Settled {
+    /// Nothing.
+    Yes,
+    /// Another attempt.
+    No,
+    /// Nothing, and neither do the others: the hub has yielded to its owner.
+    Yielded,
 }
 
 impl Job for LocationCheck {
@@ -46,7 +63,7 @@ impl Job for LocationCheck {
             let (service, mut earlier) = (&*self.service, std::mem::take(&mut self.checks));
             let (layout, now) = (service.node.catalog().cached(), service.node.platform().clock.monotonic());
             let mut checks = Vec::from_iter(layout.hubs.iter().filter(|it| has_history(it)).map(|view| {
-                let new = || Check { config: view.backup.clone(), due: Some(now), backoff: 0 };
+                let new = || Check { config: view.backup.clone(), due: Some(now), ..Check::default() };
                 (view, earlier.remove(&view.id).filter(|it| it.config == view.backup).unwrap_or_else(new))
             }));
             let mut attempts = Vec::new();
@@ -71,25 +88,19 @@ fn has_history(view: &HubView) -> bool {
 }
 
 async fn attempt(service: &BackupService, view: &HubView, check: &mut Check, now: Duration) {
-    let outcome = Box::pin(service.stores.settle_other_locations(view)).await;
+    let outcome = Box::pin(service.stores.settle_other_locations(view, &mut check.rivals)).await;
     if let Err(why) = &outcome {
         // The store may be gone permanently, which must not keep the cluster unhealthy.
         tracing::debug!(hub = view.name, %why, "the check of other backup locations is postponed");
     }
-    // No takeover can reach a hub without a backup, so that hub has to look for one.
-    let is_exposed = !view.backup.is_enabled() && !view.former_locations.is_empty();
     check.backoff = (2 * check.backoff).clamp(1, CHECK_INTERVALS);
-    check.due = (is_exposed || !matches!(outcome, Ok(true)))
-        .then(|| now + service.node.config().backup.interval * check.backoff);
+    check.due =
+        (!matches!(outcome, Ok(true))).then(|| now + service.node.config().backup.interval * check.backoff);
 }
 
 /// A linked hub follows its link to another location by itself.
 fn is_linked(view: &HubView, catalog: &LocalCatalog) -> bool {
     view.backup.link.is_some() || catalog.backups.links.iter().any(|it| it.hub == view.name)
-}
-
-fn is_written_by(history: &History, archive: &str) -> bool {
-    history.head().archive == archive && !history.head().cause().is_end()
 }
 
 /// Whether the ownership check has yet to record a forced takeover here, or to find that another owner came first.
@@ -107,9 +118,23 @@ fn awaits_fence(catalog: &LocalCatalog, hub: &str, url: &str, found: &[&History]
     })
 }
 
+/// Whether a later owner counts. Release 0.1.0 let an operator practise a takeover in a location that the hub had left,
+/// so its owner counts only once it is seen to upload.
+async fn is_running(histories: &Histories, owner: &History, rivals: &mut Rivals) -> Result<bool, Error> {
+    if !owner.head().is_derived {
+        return Ok(true);
+    }
+    let seen = owner_activity(histories, owner).await?;
+    Ok(*rivals.entry(owner.head().archive.clone()).or_insert_with(|| seen.clone()) != seen)
+}
+
 impl ObjectStores {
-    /// Returns whether every location is settled. One that fails does not hold up the others.
-    async fn settle_other_locations(&self, view: &HubView) -> Result<bool, OperationError> {
+    /// Returns whether no location needs another attempt. One that fails does not hold up the others.
+    async fn settle_other_locations(
+        &self,
+        view: &HubView,
+        rivals: &mut Rivals,
+    ) -> Result<bool, OperationError> {
         let (current, hub) = self.node.current_hub(&view.name).await?;
         if current.id != view.id || awaits_takeover(view, &hub).await? {
             return Ok(false);
@@ -119,18 +144,28 @@ impl ObjectStores {
             stored = Histories::load_records(&self.bucket(&config.url)?, &view.name).await?;
         }
         let own = stored.of_archive(&config.archive);
-        if config.is_enabled() && !own.is_some_and(|it| is_written_by(it, &config.archive)) {
-            return self.is_fenced(view).await;
+        let is_open = own.is_some_and(|it| it.is_written_by(&config.archive));
+        // A fenced hub goes on only to point its open history to the owner.
+        let is_fenced = self.is_fenced(view).await?;
+        if !is_open && (is_fenced || config.is_enabled()) {
+            return Ok(is_fenced);
         }
-        let cluster = self.node.catalog().backups().await?.cluster;
-        let (mut search, mut outcome) = (OtherLocations::new(view, &cluster, own), Ok(true));
+        let catalog = self.local_catalog().await?;
+        let Some(view) = catalog.hubs.iter().find(|it| it.id == view.id && it.backup == *config) else {
+            return Ok(false);
+        };
+        // No takeover can reach a hub without a backup, so that hub has to keep looking for one.
+        let is_exposed = !config.is_enabled() && !view.former_locations.is_empty();
+        let (mut search, mut outcome) =
+            (OtherLocations::new(view, &catalog.backups.cluster, own), Ok(!is_exposed));
         while let Some(url) = search.next_url() {
-            // A hub that can never write again must not fence one that can.
-            if self.is_barred(view).await? {
-                return self.is_fenced(view).await;
+            if !is_fenced && self.is_barred(view).await? {
+                return Ok(false);
             }
-            let settled = Box::pin(self.settle_location(view, &url, &mut search)).await;
-            outcome = outcome.and_then(|others| Ok(settled? && others));
+            match Box::pin(self.settle_location(view, &url, &mut search, rivals)).await {
+                Ok(Settled::Yielded) => return Ok(true),
+                settled => outcome = outcome.and_then(|others| Ok(settled? == Settled::Yes && others)),
+            }
         }
         outcome
     }
@@ -140,7 +175,8 @@ impl ObjectStores {
         view: &HubView,
         url: &str,
         search: &mut OtherLocations,
-    ) -> Result<bool, OperationError> {
+        rivals: &mut Rivals,
+    ) -> Result<Settled, OperationError> {
         for _ in 0..ROUNDS_MAX {
             let histories = self.histories(url, &view.name).await?;
             let (catalog, found) = (self.local_catalog().await?, search.find(url, &histories));
@@ -150,18 +186,25 @@ impl ObjectStores {
                 || awaits_record(view, url, &histories)
                 || awaits_fence(&catalog, &view.name, url, &found)
             {
-                return Ok(false);
+                return Ok(Settled::No);
             }
             let decisions = Vec::from_iter(found.into_iter().map(|it| (it, search.decide(&catalog, it))));
             if let Some((winner, _)) = decisions.iter().find(|it| matches!(it.1, Decision::Superseded(_))) {
+                if !is_running(&histories, winner, rivals).await? {
+                    return Ok(Settled::No);
+                }
                 self.note_owner((view.id.0, url), winner, &catalog).await?;
                 self.fence(view, winner, &catalog).await?;
-                return self.point_to_owner(view, url).await.map(|()| true);
+                return self.point_to_owner(view, url).await.map(|()| Settled::Yielded);
             }
             let mut is_saved = true;
             for (history, decision) in decisions {
                 search.follow(history);
                 let Decision::Append(record) = decision else { continue };
+                // A hub that can never write again must not fence one that can.
+                if self.is_barred(view).await? {
+                    continue;
+                }
                 // A hub in the same location would take the record for its own.
                 if url == view.backup.url && !catalog.owns(history) {
                     claim(view, history, &histories, &catalog).await?;
@@ -174,10 +217,10 @@ impl ObjectStores {
                 is_saved = is_saved && history.save(&self.bucket(url)?).await?;
             }
             if is_saved {
-                return Ok(true);
+                return Ok(Settled::Yes);
             }
         }
-        Err(Error::Unavailable(format!("histories/{} does not accept a new record", view.name)).into())
+        Err(refuses_records(&view.name))
     }
 
     /// Ends a link that a lost catalog has left in `url`. Returns `false` if another record came first.
@@ -198,9 +241,11 @@ impl ObjectStores {
         }
         let (bucket, own) = (self.bucket(&view.backup.url)?, &view.backup.archive);
         let stored = Histories::load_records(&bucket, &view.name).await?;
-        if let Some(mut history) = stored.of_archive(own).filter(|it| is_written_by(it, own)).cloned() {
+        if let Some(mut history) = stored.of_archive(own).filter(|it| it.is_written_by(own)).cloned() {
             history.push(history.head().detached(url, self.node.now()));
-            history.save(&bucket).await?;
+            if !history.save(&bucket).await? {
+                return Err(refuses_records(&view.name));
+            }
         }
         Ok(())
     }

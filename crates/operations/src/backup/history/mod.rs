@@ -1,5 +1,6 @@
 //! Hub histories on a running node. Their format and rules are in `archive::history`.
 
+mod audited_locations;
 mod expiry;
 mod fork;
 mod locations;
@@ -15,6 +16,7 @@ mod watcher;
 use std::sync::Arc;
 
 use archive::history::{Histories, LocalCatalog};
+pub(super) use audited_locations::AuditedLocations;
 pub(super) use fork::{ForkChecks, fork_error};
 pub use lookup::HubHistory;
 pub(super) use ownership::Ownership;
@@ -42,7 +44,7 @@ impl ObjectStores {
     async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
         let catalog = self.node.catalog();
         Ok(LocalCatalog {
-            hubs: catalog.hubs().await?,
+            hubs: self.hubs_with_locations().await?,
             backups: catalog.backups().await?,
             recoveries: catalog.recoveries().await?,
             generation: catalog.cluster_settings().await?.backup_generation,

@@ -24,6 +24,10 @@ pub(in crate::backup) enum Ownership {
     Undecided,
 }
 
+pub(super) fn refuses_records(hub: &str) -> OperationError {
+    Error::Unavailable(format!("histories/{hub} does not accept a new record")).into()
+}
+
 impl ObjectStores {
     /// Like [`Self::record_ownership`], but cheap if nothing has changed.
     pub(in crate::backup) fn check_ownership<'a>(
@@ -41,10 +45,8 @@ impl ObjectStores {
             if view.deleted.is_none() && view.backup.url == url {
                 let (bucket, own) = (self.bucket(url)?, &view.backup.archive);
                 let stored = Histories::load_records(&bucket, &view.name).await?;
-                match stored.of_archive(own).filter(|it| !it.is_expired(own)).map(History::head) {
-                    Some(head) if head.archive == *own && !head.cause().is_end() => {
-                        return Ok(Ownership::Recorded);
-                    }
+                match stored.of_archive(own).filter(|it| !it.is_expired(own)) {
+                    Some(history) if history.is_written_by(own) => return Ok(Ownership::Recorded),
                     // Another store may be mounted in this one's place.
                     None if stored.all.is_empty() => Box::pin(self.check_store(url)).await?,
                     Some(_) | None => {}
@@ -69,7 +71,7 @@ impl ObjectStores {
                     return Ok(ownership);
                 }
             }
-            Err(Error::Unavailable(format!("histories/{} does not accept a new record", view.name)).into())
+            Err(refuses_records(&view.name))
         })
     }
 

@@ -170,3 +170,81 @@ fn a_takeover_that_backs_up_to_a_former_location_stops_an_old_disk_there() {
     start(&new, "orders", "taken");
     create(&new, "orders");
 }
+
+/// The hub returns to `s3://first`, and leaves it for `s3://second` again while it cannot reach that store.
+fn leave_unrecorded(bucket: &Bucket, scratch: &Scratch) -> Server {
+    let server = start_on(bucket, scratch, "east", &[]);
+    back_up(&server, 1, "s3://second");
+    assert_eq!(run(&server, "backup enable orders --to s3://first")["warnings"], json!([]));
+    create(&server, "orders");
+    bucket.deny("east", &["first"]);
+    let warnings = run(&server, "backup enable orders --to s3://second")["warnings"].to_string();
+    assert!(warnings.contains("s3://first has not recorded"), "{warnings}");
+    start(&server, "orders", "later");
+    create(&server, "orders");
+    server
+}
+
+#[test]
+fn a_takeover_finds_later_uploads_although_its_store_has_missed_the_departure() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let mut server = leave_unrecorded(&bucket, &scratch);
+    let new = start_on(&bucket, &scratch, "west", &[]);
+    let plan = run(&new, "cluster restore --from s3://first --dry-run");
+    assert!(plan.to_string().contains("pass --from s3://second"), "{plan}");
+    run(&new, "cluster restore --from s3://first --yes");
+    let remedy = "hub restore orders --from s3://second --replace";
+    refused(&new, "hub thaw orders --yes", remedy);
+    start(&server, "orders", "last");
+    create(&server, "orders");
+    server.stop();
+
+    run(&new, &format!("{remedy} --yes"));
+    run(&new, "hub thaw orders --yes");
+    assert_eq!(instances(&new, "orders"), ["first", "last", "later"]);
+    assert_eq!(run(&new, "backup create orders")["url"], "s3://second");
+    wait_for_departure(&new, "s3://first", "s3://second");
+    server.restart();
+    assert_frozen(&server);
+}
+
+#[test]
+fn a_takeover_in_another_location_stops_a_thaw_until_the_restore_is_repeated() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    leave_unrecorded(&bucket, &scratch).kill();
+    let [west, north] = ["west", "north"].map(|name| start_on(&bucket, &scratch, name, &[]));
+    run(&west, "cluster restore --from s3://first --yes");
+
+    bucket.deny("north", &["first"]);
+    run(&north, "cluster restore --from s3://second --yes");
+    let warnings = run(&north, "hub thaw orders --yes")["warnings"].to_string();
+    assert!(warnings.contains("later writes in s3://first"), "{warnings}");
+    refused(&west, "hub thaw orders --yes --force", "OL-6016");
+
+    run(&west, "hub restore orders --from s3://first --replace --no-preview --yes");
+    run(&west, "hub thaw orders --yes --force");
+    assert_frozen(&north);
+    start(&west, "orders", "taken");
+    create(&west, "orders");
+}
+
+#[test]
+fn a_hub_that_has_yielded_points_to_the_owner_once_its_store_accepts_that() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let mut server = start_on(&bucket, &scratch, "east", &[]);
+    back_up(&server, 1, "s3://first");
+    move_backup(&server, "s3://second");
+    server.stop();
+    bucket.deny("west", &["second"]);
+    let new = start_on(&bucket, &scratch, "west", &[]);
+    run(&new, "cluster restore --from s3://first --yes");
+    run(&new, "hub thaw orders --yes --force");
+
+    bucket.deny("east", &["put /second/histories"]);
+    server.restart();
+    server.poll_json(&words("backup status orders"), |it| it.to_string().contains("superseded"));
+    server.kill_and_restart();
+    assert!(!run(&server, "backup list orders").to_string().contains("detached"));
+    bucket.deny("east", &[]);
+    wait_for_departure(&server, "s3://second", "s3://first");
+}

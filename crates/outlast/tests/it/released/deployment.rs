@@ -36,6 +36,8 @@ pub(super) struct Deployment {
     pub(super) size: usize,
     /// The setting `upgrade.hold` for the next start.
     pub(super) is_held: bool,
+    /// Further settings for the next start.
+    pub(super) more: Settings,
     pub(super) servers: Vec<Server>,
     pub(super) scratch: Scratch,
     net: Arc<Net>,
@@ -50,6 +52,7 @@ impl Deployment {
         Self {
             size,
             is_held: false,
+            more: &[],
             servers: Vec::new(),
             scratch: Scratch::new(),
             net,
@@ -67,7 +70,7 @@ impl Deployment {
         let index = self.servers.len();
         let data = self.scratch.join(&format!("n{}", index + 1));
         let mut command = outlast();
-        command.args(["serve", "--data"]).arg(&data).envs(SETTINGS.iter().copied());
+        command.args(["serve", "--data"]).arg(&data).envs(SETTINGS.iter().chain(self.more).copied());
         command.env("OUTLAST_PEERS__PROXY", self.hosts[index].proxy.as_ref().expect("each host has a proxy"));
         command.envs(self.is_held.then_some(("OUTLAST_UPGRADE__HOLD", "true")));
         let server = Server::ready(&data, self.run(&mut command, arguments));

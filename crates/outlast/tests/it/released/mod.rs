@@ -10,6 +10,8 @@ mod data;
 mod deployment;
 #[cfg(target_os = "linux")]
 mod history;
+#[cfg(target_os = "linux")]
+mod moves;
 mod reference;
 mod workload;
 

@@ -1,0 +1,109 @@
+//! Hubs whose backup the released binary has moved or disabled keep one owner. It recorded neither in any store.
+//!
+//! The record holds three standalone nodes. `n1` moved `orders` from the location `first` to `second`, disabled the backup
+//! of `bills`, and moved `stock` from `third` to `second`. `n2` restored a copy of `orders` under the same name. `n3`
+//! took `stock` over in `third`, which did not stop `n1`.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::backup::STORE;
+use super::deployment::Deployment;
+use crate::backup::{instances, refused, run, start, words};
+use crate::server::Server;
+
+fn write_archive(archive: &Path) {
+    let mut nodes = Deployment::new(1);
+    (0..3).for_each(|_| nodes.start());
+    let [source, copy, rival] = &nodes.servers[..] else { unreachable!() };
+    run(source, &format!("backup enable --default --to {STORE}-first --keep 3650d"));
+    for hub in ["orders", "bills", "stock"] {
+        run(source, &format!("hub create {hub} --partitions 1"));
+    }
+    run(source, "backup disable --default --yes");
+    run(source, &format!("backup enable stock --to {STORE}-third"));
+    for (hub, change) in [("orders", "enable"), ("stock", "enable"), ("bills", "disable")] {
+        write_and_back_up(source, hub, "before");
+        let to = if change == "enable" { format!("--to {STORE}-second") } else { "--yes".to_owned() };
+        run(source, &format!("backup {change} {hub} {to}"));
+    }
+    for hub in ["orders", "stock"] {
+        write_and_back_up(source, hub, "after");
+    }
+    run(copy, &format!("hub restore orders --from {STORE}-second --as orders --yes"));
+    run(copy, "hub thaw orders --yes");
+    run(rival, &format!("cluster restore --from {STORE}-third --yes"));
+    run(rival, "hub thaw stock --yes");
+    write_and_back_up(rival, "stock", "rival");
+    nodes.pack(&[], archive);
+}
+
+fn write_and_back_up(server: &Server, hub: &str, id: &str) {
+    start(server, hub, id);
+    run(server, &format!("backup create {hub}"));
+}
+
+fn unpack() -> Deployment {
+    let mut nodes = Deployment::unpack(1, &super::record("edition-5-moved-backup.tar.gz", write_archive));
+    nodes.more = &[("OUTLAST_BACKUP__INTERVAL", "500ms")];
+    nodes
+}
+
+/// Waits until the last record of a hub in a location satisfies `is`.
+fn wait_for_head(server: &Server, hub: &str, location: &str, is: impl Fn(&Value) -> bool) {
+    server.poll_json(&words(&format!("backup list {hub} --from {STORE}-{location}")), |list| {
+        list["history"].as_array().and_then(|it| it.last()).is_some_and(&is)
+    });
+}
+
+fn wait_until_superseded(server: &Server, hub: &str) {
+    server.poll_json(&words(&format!("backup status {hub}")), |it| {
+        it["hubs"][0]["freezes"].to_string().contains("superseded")
+    });
+}
+
+#[test]
+fn an_upgraded_hub_ends_its_history_in_the_locations_that_it_has_left() {
+    let mut nodes = unpack();
+    std::fs::remove_dir_all(nodes.scratch.join("n3")).unwrap();
+    nodes.is_held = true;
+    (0..2).for_each(|_| nodes.start());
+    nodes.is_held = false;
+    nodes.start();
+    let [source, copy, new] = &nodes.servers[..] else { unreachable!() };
+    let second = format!("{STORE}-second");
+    wait_for_head(source, "orders", "first", |it| it["moved_to"] == second);
+    wait_for_head(source, "bills", "first", |it| it["cause"] == "detached");
+
+    for (hub, cause) in [("orders", "has moved to"), ("bills", "has disabled its backup")] {
+        run(new, &format!("hub restore {hub} --from {STORE}-first --as {hub} --yes"));
+        refused(new, &format!("hub thaw {hub} --yes"), cause);
+    }
+    run(new, "hub thaw bills --yes --force");
+    wait_until_superseded(source, "bills");
+
+    // The copy and its source do not affect each other.
+    start(copy, "orders", "copied");
+    write_and_back_up(source, "orders", "upgraded");
+    wait_for_head(source, "orders", "second", |it| it["cause"] == "resumed");
+    run(new, &format!("hub restore orders --from {second} --replace --yes"));
+    run(new, "hub thaw orders --yes --force");
+    assert_eq!(instances(new, "orders"), ["after", "before", "upgraded"]);
+    wait_until_superseded(source, "orders");
+    start(copy, "orders", "last");
+}
+
+#[test]
+fn an_upgraded_hub_yields_to_a_released_takeover_only_if_that_cluster_runs() {
+    let mut nodes = unpack();
+    nodes.start();
+    wait_for_head(&nodes.servers[0], "orders", "first", |it| it["cause"] == "detached");
+    write_and_back_up(&nodes.servers[0], "stock", "alone");
+
+    (0..2).for_each(|_| nodes.start());
+    let [source, _, rival] = &nodes.servers[..] else { unreachable!() };
+    wait_until_superseded(source, "stock");
+    write_and_back_up(rival, "stock", "owner");
+    wait_for_head(source, "stock", "second", |it| it["cause"] == "detached");
+}
