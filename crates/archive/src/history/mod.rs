@@ -5,6 +5,7 @@
 //! location; their histories have different ids.
 
 mod activity;
+mod departure;
 mod derive;
 mod expiry;
 mod locations;
@@ -16,6 +17,7 @@ mod succession;
 use std::collections::BTreeMap;
 
 pub use activity::activity;
+pub use departure::Departure;
 use engine::time::Timestamp;
 pub use expiry::{expiry_time, is_pinned, objects_of};
 pub use locations::OtherLocations;
@@ -45,6 +47,12 @@ impl Histories {
     /// The history that contains an archive.
     pub fn of_archive(&self, archive: &str) -> Option<&History> {
         self.all.iter().find(|it| it.founding(archive).is_some())
+    }
+
+    /// The history with the newest of the records that satisfy `is`.
+    fn newest_of(&self, is: impl Fn(&Record) -> bool) -> Option<&History> {
+        let times = self.all.iter().filter_map(|it| Some((it.records.iter().rfind(|it| is(it))?.time(), it)));
+        times.max_by_key(|it| it.0).map(|it| it.1)
     }
 }
 

@@ -46,7 +46,7 @@ impl LocationSearch {
         let mut found = Vec::from_iter(&histories.all);
         found.retain(|history| history.owners().any(|it| self.incarnations.contains(&it.incarnation)));
         if found.is_empty() && url != self.start {
-            found.extend(histories.all.iter().rfind(|it| self.clusters.iter().any(|id| it.involves(id))));
+            found.extend(histories.newest_of(|it| self.clusters.contains(&it.cluster)));
         }
         found
     }

@@ -1,7 +1,8 @@
 //! Which hub continues when its histories in several locations name different owners.
 
 use archive::history::{
-    Cause, Decision, Histories, History, LocalCatalog, OtherLocations, Record, incarnation,
+    Cause, Decision, Departure, Histories, History, LocalCatalog, LocationSearch, OtherLocations, Record,
+    incarnation,
 };
 use engine::catalog::HubView;
 use engine::catalog::backup::{BackupConfig, Backups, Origin};
@@ -166,16 +167,63 @@ fn neither_a_later_hub_of_the_name_nor_a_deleted_one_affects_the_owner() {
     assert_eq!(outcome(search.decide(&catalog(&restored, None), &new)), "nothing");
 }
 
+fn histories(all: &[History]) -> Histories {
+    Histories { all: all.to_vec(), ..Default::default() }
+}
+
+fn derived(cluster: &'static str, cause: Cause, archive: &str, second: i64) -> Record {
+    Record { is_derived: true, incarnation: String::new(), ..record(cluster, cause, archive, 1, second) }
+}
+
 #[test]
 fn a_restored_hub_looks_at_its_source_only_if_it_continues_that_hub() {
-    for (cluster, supersedes, expected) in [("y", false, 0), ("y", true, 1), ("x", false, 1)] {
+    let source = histories(&[history(&[
+        derived("x", Cause::Enabled, "a1", 1),
+        derived("z", Cause::Promoted, "a2", 10),
+    ])]);
+    for (cluster, supersedes, created, expected) in
+        [("y", false, 5, 0), ("y", true, 5, 1), ("x", false, 5, 1), ("x", false, 15, 0)]
+    {
         let origin = Origin { url: "a".into(), archive: "a1".into(), supersedes, ..Default::default() };
-        let restored = HubView { origin: Some(origin), ..hub(cluster, "", "none") };
-        let source = Histories {
-            all: vec![history(&[record("x", Cause::Enabled, "a1", 1, 1)])],
-            ..Default::default()
-        };
+        let restored = HubView { origin: Some(origin), created: time(created), ..hub(cluster, "", "none") };
         let search = OtherLocations::new(&restored, cluster, None);
-        assert_eq!(search.find("a", &source).len(), expected, "{cluster} {supersedes}");
+        assert_eq!(search.find("a", &source).len(), expected, "{cluster} {supersedes} {created}");
     }
+}
+
+#[test]
+fn a_released_hub_is_found_by_the_newest_archive_of_its_cluster() {
+    let taken = [
+        ("x", Cause::Enabled, "a1", 1),
+        ("y", Cause::ClusterRestored, "a2", 2),
+        ("y", Cause::Restored, "a4", 9),
+    ];
+    let taken =
+        history(&taken.map(|(cluster, cause, archive, second)| derived(cluster, cause, archive, second)));
+    let left = histories(&[history(&[derived("x", Cause::Enabled, "a3", 5)]), taken]);
+    let found = OtherLocations::new(&hub("x", "b", "b1"), "x", None).find("a", &left);
+    assert_eq!(Vec::from_iter(found.iter().map(|it| &it.id)), ["a3"]);
+}
+
+#[test]
+fn a_released_departure_ends_only_a_history_that_nobody_has_continued() {
+    let departure = Departure { hub: "orders".into(), url: "a".into(), to: "b".into(), at: time(10) };
+    let mut own = history(&[derived("x", Cause::Enabled, "a1", 1)]);
+    assert_eq!(departure.record(&own, "x", time(500)), None, "a copy of the cluster has uploaded since");
+    own.push(departure.record(&own, "x", time(11)).unwrap());
+    let old_disk = hub("x", "a", "a1");
+    assert_eq!(outcome(catalog(&old_disk, None).decide(&old_disk, "a", Some(&own), None)), "yield");
+    assert!(departure.unrecorded(&histories(&[own]), "x").is_none());
+
+    let taken = |at| {
+        history(&[derived("x", Cause::Enabled, "a1", 1), derived("y", Cause::ClusterRestored, "a2", at)])
+    };
+    assert_eq!(departure.record(&taken(5), "x", time(500)), None, "the hub had been fenced");
+    let mut later = taken(20);
+    later.push(departure.record(&later, "x", time(500)).unwrap());
+    assert!(later.is_written_by("a2") && later.head().is_derived);
+    assert_eq!(departure.record(&later, "x", time(500)), None);
+    let mut search = LocationSearch::new("a");
+    search.follow(&later);
+    assert_eq!(search.next_url().as_deref(), Some("b"));
 }

@@ -28,7 +28,7 @@ pub struct ObjectStores {
     /// When this process started.
     pub(super) started: engine::time::Timestamp,
     pub(super) hub_names: HubNames,
-    pub(super) audited_locations: tokio::sync::Mutex<AuditedLocations>,
+    pub(super) audited: tokio::sync::Mutex<AuditedLocations>,
     pub(super) fork_checks: ForkChecks,
     pub(super) frontiers: Frontiers,
     clients: store::Stores,
@@ -44,7 +44,7 @@ impl ObjectStores {
             frontiers: Frontiers::load(&node),
             node,
             hub_names: HubNames::default(),
-            audited_locations: tokio::sync::Mutex::default(),
+            audited: tokio::sync::Mutex::default(),
             fork_checks: ForkChecks::default(),
             clients: store::Stores::default(),
             stagings: Semaphore::new(TRANSFERS_MAX),

@@ -1,37 +1,21 @@
-//! Finds a hub's former backup locations in the audit log. Before cluster version 6, nothing else recorded them.
+//! Finds the moves of backups in the audit log. Before cluster version 6, the catalog did not keep former locations.
 
 use std::collections::BTreeMap;
 
-use engine::catalog::{AdminOp, AuditEventView, HubView, Outcome};
+use archive::history::Departure;
+use engine::catalog::{AdminOp, AuditEventView, HubView, Outcome, drills};
 use procedures::OperationError;
+use tokio::sync::MutexGuard;
 
 use crate::backup::ObjectStores;
 
 /// Audit events per read.
 const PAGE: usize = 500;
 
-/// The audit log as far as this node has read it.
-#[derive(Debug, Default)]
-pub(in crate::backup) struct AuditedLocations {
-    after: u64,
-    /// The cluster's default location; empty if it has none.
-    default: String,
-    /// By hub name. A replacement continues the entry, and any other new hub starts one.
-    hubs: BTreeMap<String, Locations>,
-}
-
-#[derive(Debug, Default)]
-struct Locations {
-    /// Those before the last change, oldest first.
-    earlier: Vec<String>,
-    /// The audit event of a restore does not say whether the hub is backed up to the default or to its source.
-    possible: Vec<String>,
-    is_configured: bool,
-}
-
 /// The operations whose events tell where a hub is backed up.
-const OPERATIONS: [AdminOp; 6] = [
+const OPERATIONS: [AdminOp; 7] = [
     AdminOp::CreateHub,
+    AdminOp::RestoreCluster,
     AdminOp::RestoreHub,
     AdminOp::ReplaceHub,
     AdminOp::CreateLink,
@@ -39,71 +23,120 @@ const OPERATIONS: [AdminOp; 6] = [
     AdminOp::DisableBackup,
 ];
 
+/// The audit log as far as this node has read it.
+#[derive(Debug, Default)]
+pub(in crate::backup) struct AuditedLocations {
+    after: u64,
+    /// The cluster's default location; empty if it has none.
+    default: String,
+    /// The location of a cluster restore, until another operation follows. Empty until its first hub names it.
+    cluster_source: Option<String>,
+    /// By hub name. A replacement continues the entry, and any other new hub starts one.
+    hubs: BTreeMap<String, Locations>,
+    /// Those of earlier hubs of each name.
+    ended: Vec<Departure>,
+}
+
+#[derive(Debug, Default)]
+struct Locations {
+    /// `None` while the hub would receive a default, and empty if its backup is disabled.
+    current: Option<String>,
+    /// The last from each location, oldest first.
+    departures: Vec<Departure>,
+}
+
+impl Locations {
+    fn inherit(&mut self, default: &str) {
+        if self.current.is_none() && !default.is_empty() {
+            self.current = Some(default.to_owned());
+        }
+    }
+
+    fn change(&mut self, url: String, event: &AuditEventView) {
+        let left = self.current.replace(url.clone()).filter(|it| !it.is_empty() && *it != url);
+        self.departures.retain(|it| it.url != url);
+        let (hub, to) = (event.on.clone(), String::new());
+        self.departures.extend(left.map(|url| Departure { hub, url, to, at: event.at }));
+        if !url.is_empty() {
+            self.departures.iter_mut().for_each(|it| it.to.clone_from(&url));
+        }
+    }
+}
+
 impl AuditedLocations {
     fn apply(&mut self, event: &AuditEventView) {
         self.after = event.number;
         let operation = OPERATIONS.into_iter().find(|it| it.rules().verb == event.verb);
         let Some(operation) = operation.filter(|_| event.outcome == Outcome::Done) else { return };
         let before = |end: &str| event.detail.rsplit_once(end).map_or("", |it| it.0).to_owned();
+        if !matches!(operation, AdminOp::RestoreHub | AdminOp::ReplaceHub) {
+            self.cluster_source = (operation == AdminOp::RestoreCluster).then(String::new);
+        }
         let url = match operation {
-            AdminOp::RestoreHub | AdminOp::ReplaceHub => before(" archive "),
-            AdminOp::EnableBackup => before(" keep "),
-            _ => event.detail.clone(),
+            AdminOp::RestoreCluster => return,
+            AdminOp::RestoreHub | AdminOp::ReplaceHub => self.location_after_restore(before(" archive ")),
+            AdminOp::EnableBackup => Some(before(" keep ")),
+            AdminOp::CreateHub => None,
+            _ => Some(event.detail.clone()),
         };
         if event.on == "*" {
-            self.default = url;
+            self.default = url.unwrap_or_default();
             return self.hubs.values_mut().for_each(|it| it.inherit(&self.default));
         }
         let hub = self.hubs.entry(event.on.clone()).or_default();
         match operation {
-            AdminOp::EnableBackup | AdminOp::DisableBackup => {
-                for left in std::mem::replace(&mut hub.possible, vec![url]) {
-                    hub.earlier.retain(|it| *it != left);
-                    hub.earlier.push(left);
-                }
-                hub.is_configured = true;
-            }
-            AdminOp::ReplaceHub => hub.possible.push(url),
+            AdminOp::EnableBackup | AdminOp::DisableBackup => hub.change(url.unwrap_or_default(), event),
+            AdminOp::ReplaceHub => hub.current = url.or(hub.current.take()),
             _ => {
-                *hub = Locations { possible: vec![url], ..Locations::default() };
+                self.ended.append(&mut hub.departures);
+                hub.current = url;
                 hub.inherit(&self.default);
             }
         }
     }
 
-    /// Puts the locations that the catalog has not kept before those that it has.
+    /// A hub is backed up to its source only as part of a cluster restore.
+    fn location_after_restore(&mut self, source: String) -> Option<String> {
+        let known = self.cluster_source.as_mut()?;
+        if known.is_empty() {
+            known.clone_from(&source);
+        }
+        (*known == source).then_some(source)
+    }
+
+    /// The last departure of each hub name from each location. A drill erases its location.
+    pub(super) fn departures(&self) -> Vec<Departure> {
+        let all = self.ended.iter().chain(self.hubs.values().flat_map(|it| &it.departures));
+        let last = BTreeMap::from_iter(all.map(|it| ((&it.hub, &it.url), it)));
+        last.into_values().filter(|it| !drills::is_scratch_name(&it.hub)).cloned().collect()
+    }
+
+    /// Puts the former locations that the catalog has not kept before those that it has.
     fn complete(&self, view: &mut HubView) {
-        let is_copy = view.origin.as_ref().is_some_and(|it| it.rehearsal);
-        let Some(hub) = self.hubs.get(&view.name).filter(|_| !is_copy) else { return };
-        let is_missing = |url: &&String| {
-            !url.is_empty() && **url != view.backup.url && !view.former_locations.contains(url)
-        };
-        let missing = Vec::from_iter(hub.earlier.iter().filter(is_missing).cloned());
+        let is_rehearsal = view.origin.as_ref().is_some_and(|it| it.rehearsal);
+        let Some(hub) = self.hubs.get(&view.name).filter(|_| !is_rehearsal) else { return };
+        let is_missing = |url: &String| *url != view.backup.url && !view.former_locations.contains(url);
+        let missing = Vec::from_iter(hub.departures.iter().map(|it| it.url.clone()).filter(is_missing));
         view.former_locations.splice(..0, missing);
     }
 }
 
-impl Locations {
-    fn inherit(&mut self, default: &str) {
-        if !self.is_configured && !default.is_empty() {
-            self.possible.push(default.to_owned());
-            self.is_configured = true;
-        }
-    }
-}
-
 impl ObjectStores {
-    /// The catalog's hubs, each with all of its former locations.
-    pub(crate) async fn hubs_with_locations(&self) -> Result<Vec<HubView>, OperationError> {
-        let (catalog, mut audited) = (self.node.catalog(), self.audited_locations.lock().await);
-        let mut hubs = catalog.hubs().await?;
+    /// Reads the events that are new.
+    pub(super) async fn audited_locations(&self) -> Result<MutexGuard<'_, AuditedLocations>, OperationError> {
+        let mut audited = self.audited.lock().await;
         loop {
-            let page = catalog.audit_events(audited.after, PAGE).await?;
+            let page = self.node.catalog().audit_events(audited.after, PAGE).await?;
             page.audit_events.iter().for_each(|it| audited.apply(it));
             if page.audit_events.is_empty() || audited.after >= page.last.number {
-                break;
+                return Ok(audited);
             }
         }
+    }
+
+    /// The catalog's hubs, each with all of its former locations.
+    pub(crate) async fn hubs_with_locations(&self) -> Result<Vec<HubView>, OperationError> {
+        let (mut hubs, audited) = (self.node.catalog().hubs().await?, self.audited_locations().await?);
         hubs.iter_mut().for_each(|it| audited.complete(it));
         Ok(hubs)
     }
@@ -115,8 +148,9 @@ mod tests {
 
     use super::*;
 
-    /// The earlier locations of `orders` after events of the form `VERB TARGET [DETAIL]`. A `!` marks a refused one.
-    fn earlier(events: &str) -> String {
+    /// The departures after events of the form `VERB TARGET [DETAIL]`, in which `!` marks a refused one. Those of an
+    /// earlier hub of the name are in brackets.
+    fn departures(events: &str) -> String {
         let mut audited = AuditedLocations::default();
         for (number, line) in (1..).zip(events.split("; ")) {
             let mut words = line.trim_start_matches('!').splitn(3, ' ').map(str::to_owned);
@@ -125,37 +159,42 @@ mod tests {
             let (at, by, hash) = (Timestamp::ZERO, String::new(), bytes::Bytes::new());
             audited.apply(&AuditEventView { number, at, by, verb, on, detail, outcome, hash });
         }
-        let urls = audited.hubs["orders"].earlier.iter().filter(|it| !it.is_empty());
-        Vec::from_iter(urls.map(String::as_str)).join(",")
+        let show = |it: &Departure| match audited.ended.contains(it) {
+            true => format!("({}>{})", it.url, it.to),
+            false => format!("{}>{}", it.url, it.to),
+        };
+        Vec::from_iter(audited.departures().iter().map(show)).join(" ")
     }
 
     #[test]
-    fn a_hub_has_left_every_location_before_its_last_change() {
+    fn a_hub_has_left_every_location_but_its_current_one() {
         let at_a = "create-hub orders; enable-backup orders a keep 7d";
         for (later, expected) in [
-            ("enable-backup bills b keep 7d; enable-backup * c keep 7d", ""),
+            ("enable-backup bills b keep 7d; enable-backup * c keep 7d; enable-backup orders a keep 9d", ""),
             ("!enable-backup orders b keep 7d", ""),
-            ("disable-backup orders", "a"),
-            ("enable-backup orders b keep 7d; enable-backup orders a keep 7d; disable-backup orders", "b,a"),
-            ("enable-backup orders b keep 7d; replace-hub orders b archive 1 at latest", "a"),
-            ("enable-backup orders b keep 7d; delete-hub orders; undelete-hub orders", "a"),
-            ("enable-backup orders b keep 7d; remove-hub orders; create-hub orders", ""),
+            ("disable-backup orders", "a>"),
+            ("disable-backup orders; enable-backup orders b keep 7d; disable-backup orders", "a>b b>"),
+            ("enable-backup orders b keep 7d; enable-backup orders a keep 7d", "b>a"),
+            ("enable-backup orders b keep 7d; replace-hub orders c archive 1 at latest", "a>b"),
+            ("enable-backup orders b keep 7d; delete-hub orders; undelete-hub orders", "a>b"),
+            ("enable-backup orders b keep 7d; create-hub orders; enable-backup orders c keep 7d", "(a>b)"),
         ] {
-            assert_eq!(earlier(&format!("{at_a}; {later}")), expected, "{later}");
+            assert_eq!(departures(&format!("{at_a}; {later}")), expected, "{later}");
         }
     }
 
     #[test]
-    fn a_hub_gets_its_first_location_from_the_default_a_restore_or_a_link() {
+    fn a_hub_gets_its_first_location_from_the_default_a_cluster_restore_or_a_link() {
         for first in [
             "enable-backup * x keep 7d; enable-backup * a keep 7d; create-hub orders",
             "create-hub orders; enable-backup * a keep 7d; enable-backup * x keep 7d",
-            "enable-backup * x keep 7d; disable-backup *; restore-hub orders a archive 1 at latest",
-            "create-hub orders; replace-hub orders a archive 1 at latest",
+            "enable-backup * a keep 7d; restore-hub orders x archive 1 at latest",
+            "enable-backup * x keep 7d; restore-cluster 1; restore-hub orders a archive 1 at latest",
+            "enable-backup * x keep 7d; create-hub orders; restore-cluster 1; replace-hub orders a archive 1 at latest",
             "create-link orders a; promote-standby orders lineage 2",
         ] {
-            assert_eq!(earlier(first), "", "{first}");
-            assert_eq!(earlier(&format!("{first}; enable-backup orders b keep 7d")), "a", "{first}");
+            assert_eq!(departures(first), "", "{first}");
+            assert_eq!(departures(&format!("{first}; enable-backup orders b keep 7d")), "a>b", "{first}");
         }
     }
 }

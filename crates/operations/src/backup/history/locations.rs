@@ -11,6 +11,7 @@ use archive::link::{LinkStore, State};
 use engine::catalog::HubView;
 use engine::catalog::backup::{Activity, BackupConfig};
 use engine::id::HubId;
+use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, join_all};
 use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::OperationError;
@@ -43,7 +44,7 @@ struct Check {
     rivals: Rivals,
 }
 
-/// The last activity of each later owner that only a derived record names, by archive.
+/// The first observed activity of each later owner that only a derived record names, by archive.
 type Rivals = BTreeMap<String, Activity>;
 
 /// What one other location needs next.
@@ -125,7 +126,10 @@ async fn is_running(histories: &Histories, owner: &History, rivals: &mut Rivals)
         return Ok(true);
     }
     let seen = owner_activity(histories, owner).await?;
-    Ok(*rivals.entry(owner.head().archive.clone()).or_insert_with(|| seen.clone()) != seen)
+    let first = rivals.entry(owner.head().archive.clone()).or_insert_with(|| seen.clone());
+    // The deletion of its archive changes the activity too.
+    Ok(Timestamp::from(seen.at) > first.at.into()
+        || seen.indexes.iter().zip(&first.indexes).any(|(now, then)| now > then))
 }
 
 impl ObjectStores {
@@ -204,6 +208,11 @@ impl ObjectStores {
                 // A hub that can never write again must not fence one that can.
                 if self.is_barred(view).await? {
                     continue;
+                }
+                if history.head().cluster == catalog.backups.cluster
+                    && self.is_continued(url, &histories, history).await?
+                {
+                    return Ok(Settled::No);
                 }
                 // A hub in the same location would take the record for its own.
                 if url == view.backup.url && !catalog.owns(history) {

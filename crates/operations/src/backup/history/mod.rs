@@ -1,6 +1,7 @@
 //! Hub histories on a running node. Their format and rules are in `archive::history`.
 
 mod audited_locations;
+mod departures;
 mod expiry;
 mod fork;
 mod locations;
@@ -29,6 +30,7 @@ use super::{BackupService, ObjectStores};
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     watcher::spawn(service, tasks);
+    departures::spawn(service, tasks);
     locations::spawn(service, tasks);
     reused_names::spawn(service, tasks);
     expiry::spawn(service, tasks);

@@ -38,9 +38,9 @@ pub(in crate::backup) struct SourceCheck {
     pub(in crate::backup) warnings: Vec<String>,
 }
 
-/// Says how to get the writes in another location.
-fn restore_from(hub: &str, url: &str) -> String {
-    format!("`outlast hub restore {hub} --from {} --replace`", shell_word(url))
+/// Says how to get the writes in another location. `source` is quoted for a shell.
+fn restore_from(hub: &str, source: &str) -> String {
+    format!("`outlast hub restore {hub} --from {source} --replace`")
 }
 
 impl BackupService {
@@ -97,7 +97,8 @@ impl BackupService {
                 "its source, cluster {cluster}, has disabled its backup, so the store cannot show whether it runs"
             )
         } else if head.cause() == Cause::Detached {
-            let (url, restore) = (shell_word(&head.moved_to), restore_from(&view.name, &head.moved_to));
+            let url = shell_word(&head.moved_to);
+            let restore = restore_from(&view.name, &url);
             format!(
                 "its backup has moved to {url}, and this restore lacks the writes since then. To get them, run {restore}"
             )
@@ -106,7 +107,7 @@ impl BackupService {
             format!(
                 "cluster {cluster} has backed it up to {url} at {at}, and this restore lacks those writes. To restore \
                  them instead, run {}",
-                restore_from(&view.name, &later.url)
+                restore_from(&view.name, &format!("{url} --archive {}", shell_word(&later.last.archive)))
             )
         } else if head.archive != taken || has_uploaded {
             format!(

@@ -93,6 +93,11 @@ fn last_start<'a>(mut records: impl DoubleEndedIterator<Item = &'a Record>) -> T
     records.rfind(|it| !it.cause().is_end()).map_or(Timestamp::ZERO, Record::time)
 }
 
+/// When the owner of a history, whose activity is `seen`, last uploaded. Heads may lag by a minute.
+pub(super) fn last_upload(history: &History, seen: &Activity) -> Timestamp {
+    last_start(history.owners()).max(seen.at.into())
+}
+
 impl ObjectStores {
     /// Surveys the hub of `history`, which is at `url` and has the activity `seen`. Reads the locations `more` too.
     pub(super) async fn survey(
@@ -104,8 +109,7 @@ impl ObjectStores {
         let (mut search, mut reads) = (LocationSearch::new(url), FuturesUnordered::new());
         more.iter().for_each(|url| search.add(url));
         search.follow(history);
-        let mut survey =
-            Survey { uploaded: last_start(history.owners()).max(seen.at.into()), ..Survey::default() };
+        let mut survey = Survey { uploaded: last_upload(history, seen), ..Survey::default() };
         let walk = async {
             loop {
                 while let Some(url) = search.next_url() {

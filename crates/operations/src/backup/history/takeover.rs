@@ -45,7 +45,7 @@ impl BackupService {
         let mut survey = Survey::default();
         if lost.is_some() || own.iter().chain(&of_data).any(|it| !catalog.owns(it)) {
             let more = [own_url, lost.map_or("", |it| &it.url)];
-            survey = Box::pin(self.survey_source(plan, &at_source, &more, &catalog)).await?;
+            survey = Box::pin(self.survey_source(plan, &at_source, &more, &catalog)).await;
         }
         plan.warnings.extend(move_warning(&at_source, &plan.point.archive.id, own_url));
         // The source may be an older copy of the hub's own location.
@@ -107,11 +107,11 @@ impl BackupService {
         histories: &Histories,
         more: &[&str],
         catalog: &LocalCatalog,
-    ) -> Result<Survey, OperationError> {
+    ) -> Survey {
         let Some(history) = histories.of_archive(&plan.point.archive.id) else {
-            return Ok(Survey::default());
+            return Survey::default();
         };
-        let seen = owner_activity(histories, history).await?;
+        let seen = owner_activity(histories, history).await.unwrap_or_default();
         let survey = self.stores.survey((&plan.point.url, history), &seen, more).await;
         if let Some(later) = survey.later(catalog).filter(|it| it.url != history.head().moved_to) {
             let (at, url) = (show_time(later.uploaded), shell_word(&later.url));
@@ -120,7 +120,7 @@ impl BackupService {
             ));
         }
         plan.warnings.extend(survey.warnings());
-        Ok(survey)
+        survey
     }
 
     /// Makes the plan take over from the owner of a history, and completes `takeover` with what that owner has uploaded.

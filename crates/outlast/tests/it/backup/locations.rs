@@ -193,8 +193,9 @@ fn a_takeover_finds_later_uploads_although_its_store_has_missed_the_departure() 
     let plan = run(&new, "cluster restore --from s3://first --dry-run");
     assert!(plan.to_string().contains("pass --from s3://second"), "{plan}");
     run(&new, "cluster restore --from s3://first --yes");
-    let remedy = "hub restore orders --from s3://second --replace";
-    refused(&new, "hub thaw orders --yes", remedy);
+    let remedy =
+        format!("hub restore orders --from s3://second --archive {} --replace", own_archive(&server));
+    refused(&new, "hub thaw orders --yes", &remedy);
     start(&server, "orders", "last");
     create(&server, "orders");
     server.stop();

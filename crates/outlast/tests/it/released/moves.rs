@@ -107,3 +107,16 @@ fn an_upgraded_hub_yields_to_a_released_takeover_only_if_that_cluster_runs() {
     write_and_back_up(rival, "stock", "owner");
     wait_for_head(source, "stock", "second", |it| it["cause"] == "detached");
 }
+
+#[test]
+fn a_takeover_from_a_released_test_cluster_stops_for_the_hub_that_still_runs() {
+    let mut nodes = unpack();
+    std::fs::remove_dir_all(nodes.scratch.join("n2")).unwrap();
+    (0..2).for_each(|_| nodes.start());
+    let [source, new] = &nodes.servers[..] else { unreachable!() };
+    wait_for_head(source, "stock", "third", |it| it["cause"] == "resumed");
+    write_and_back_up(source, "stock", "upgraded");
+    run(new, &format!("cluster restore --from {STORE}-third --yes"));
+    refused(new, "hub thaw stock --yes", &format!("has backed it up to {STORE}-second"));
+    write_and_back_up(source, "stock", "last");
+}
