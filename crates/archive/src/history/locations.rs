@@ -37,17 +37,16 @@ pub struct OtherLocations {
 impl OtherLocations {
     /// `cluster` is the hub's backup id. `own` is its history in its current location, unless its backup is disabled.
     pub fn new(hub: &HubView, cluster: &str, own: Option<&History>) -> Self {
-        let (origin, mut search) = (hub.origin.as_ref(), LocationSearch::new(&hub.backup.url));
-        search.incarnations.insert(incarnation(hub));
-        search.clusters.insert(cluster.to_owned());
-        hub.former_locations.iter().for_each(|url| search.add(url));
+        let (origin, mut search) = (hub.origin.as_ref(), LocationSearch::of_hub(hub, cluster));
         let has_arrived = own.is_none() || origin.is_some_and(|it| it.supersedes || it.attested);
         let mut highest = if has_arrived { (hub.lineage().0, hub.created) } else { (0, Timestamp::ZERO) };
         if let Some(own) = own {
             highest = arrivals(&search.records(own)).map(rank).fold(highest, Ord::max);
             search.follow(own);
         }
-        let source_only = origin.map(|it| it.url.clone()).filter(|url| !search.urls.contains(url));
+        let source_only = origin
+            .map(|it| it.url.clone())
+            .filter(|url| *url != hub.backup.url && !search.urls.contains(url));
         source_only.iter().for_each(|url| search.add(url));
         let own_url = hub.backup.is_enabled().then(|| hub.backup.url.clone());
         Self { hub: hub.clone(), own: own.cloned(), rank: highest, search, own_url, source_only }

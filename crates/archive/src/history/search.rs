@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Cause, Histories, History, Record};
+use engine::catalog::HubView;
+
+use super::{Cause, Histories, History, Record, incarnation};
 
 /// Bounds the search, whatever the stores contain.
 pub const LOCATIONS_MAX: usize = 64;
@@ -13,7 +15,7 @@ pub struct LocationSearch {
     /// Where the search began.
     start: String,
     /// Of the hub, and of its predecessors and successors in the histories read so far.
-    pub(super) incarnations: BTreeSet<String>,
+    incarnations: BTreeSet<String>,
     pub(super) clusters: BTreeSet<String>,
     /// Every other location that is named, and how many of them were handed out.
     pub(super) urls: Vec<String>,
@@ -24,6 +26,15 @@ impl LocationSearch {
     /// It knows nothing of the hub until it [follows](Self::follow) a history.
     pub fn new(start: &str) -> Self {
         Self { start: start.to_owned(), ..Self::default() }
+    }
+
+    /// Starts from a hub's current location. `cluster` is its backup id.
+    pub fn of_hub(hub: &HubView, cluster: &str) -> Self {
+        let mut search = Self::new(&hub.backup.url);
+        search.incarnations.insert(incarnation(hub));
+        search.clusters.insert(cluster.to_owned());
+        hub.former_locations.iter().for_each(|url| search.add(url));
+        search
     }
 
     /// Adds a location that no history may name.
@@ -49,6 +60,12 @@ impl LocationSearch {
             found.extend(histories.newest_of(|it| self.clusters.contains(&it.cluster)));
         }
         found
+    }
+
+    /// The history in the first location that an earlier owner has left for one of the hub's other locations.
+    pub fn left_history<'a>(&self, histories: &'a Histories) -> Option<&'a History> {
+        let has_left = |it: &&History| it.claim.is_none() && self.urls.contains(&it.head().moved_to);
+        histories.newest_of(|it| self.clusters.contains(&it.cluster)).filter(has_left)
     }
 
     /// Adds the locations that a history of the hub names.

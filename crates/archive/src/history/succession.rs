@@ -184,6 +184,11 @@ impl LocalCatalog {
         }
     }
 
+    /// The record with which a hub continues a history that an earlier owner has left, and that it returns to.
+    pub fn rejoin(&self, hub: &HubView, history: &History) -> Record {
+        self.record(hub, Some(history)).followed_by(Cause::TakenOver, self.now)
+    }
+
     /// Whether a link has founded the hub from this history. The link may have ended since.
     fn is_promoted(&self, hub: &HubView, history: &History) -> bool {
         let is_claimed = history.claim.as_ref().is_some_and(|it| it.by == LINK_CLAIMANT);
@@ -217,10 +222,16 @@ impl LocalCatalog {
             }
         } else if let Some(origin) = &hub.origin {
             let source = origin.taken_url().to_owned();
-            if origin.supersedes && source != hub.backup.url && !record.former_locations.contains(&source) {
+            let restore = self.backups.restores.iter().find(|job| job.id == hub.id.0);
+            // Nothing else tells a replacement from another location's archive from a new hub of this name.
+            let is_from_outside = restore.is_some_and(|it| it.replaces != 0)
+                && history.is_some_and(|it| it.founding(&origin.archive).is_none());
+            if (origin.supersedes || is_from_outside)
+                && source != hub.backup.url
+                && !record.former_locations.contains(&source)
+            {
                 record.former_locations.push(source);
             }
-            let restore = self.backups.restores.iter().find(|job| job.id == hub.id.0);
             let is_promoted =
                 origin.attested || (hub.backup.link.is_some() && restore.is_none() && !origin.supersedes);
             record.set_cause(if is_promoted { Cause::Promoted } else { Cause::Restored });

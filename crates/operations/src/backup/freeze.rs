@@ -131,6 +131,12 @@ impl BackupService {
                     }
                     outcome => outcome?,
                 }
+                if Box::pin(self.stores.settle_takeover(&view, HISTORY_WAIT)).await? {
+                    return Err(OperationError::Coded(
+                        &codes::HUB_SUPERSEDED,
+                        self.locate_owner(&view).await,
+                    ));
+                }
             } else {
                 Box::pin(self.confirm_owner(&view, plan.reasons.contains(FROZEN_RESTORED))).await?;
                 // Before the first write, or no replay could find it. The coordinator retries the descriptor.

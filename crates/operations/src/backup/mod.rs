@@ -191,6 +191,11 @@ impl Drop for Shutdown {
     }
 }
 
+/// An error of a store without its advice, which fits only the current location of a hub without a link.
+fn without_advice(error: &OperationError) -> String {
+    error.to_string().split(". If the store is lost").next().unwrap_or_default().to_owned()
+}
+
 /// Whether the cluster has ever enabled a backup, started a restore or entered a link.
 fn is_in_use(layout: &Layout) -> bool {
     layout.cluster_settings.backup_generation > 0

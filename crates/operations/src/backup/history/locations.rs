@@ -133,6 +133,19 @@ async fn is_running(histories: &Histories, owner: &History, rivals: &mut Rivals)
 }
 
 impl ObjectStores {
+    /// Ends a new owner's other histories before its thaw returns, so that no takeover there passes afterwards. Returns
+    /// whether the hub has had to yield instead. What is not done within `wait` is left to the catalog leader.
+    pub(in crate::backup) async fn settle_takeover(
+        &self,
+        view: &HubView,
+        wait: Duration,
+    ) -> Result<bool, OperationError> {
+        drop(
+            tokio::time::timeout(wait, Box::pin(self.settle_other_locations(view, &mut Rivals::new()))).await,
+        );
+        self.is_fenced(view).await
+    }
+
     /// Returns whether no location needs another attempt. One that fails does not hold up the others.
     async fn settle_other_locations(
         &self,

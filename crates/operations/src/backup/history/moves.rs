@@ -9,7 +9,7 @@ use engine::catalog::HubView;
 use futures_util::future::BoxFuture;
 use procedures::OperationError;
 
-use crate::backup::{BackupService, ObjectStores, Selector, awaits_takeover};
+use crate::backup::{BackupService, ObjectStores, Selector, awaits_takeover, without_advice};
 
 /// How long a move waits for the former store, which may be gone.
 const DEPARTURE_WAIT: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ impl ObjectStores {
                 Ok::<(), OperationError>(())
             };
             let why = match tokio::time::timeout(DEPARTURE_WAIT, Box::pin(record)).await {
-                Ok(outcome) => outcome.err()?.to_string(),
+                Ok(outcome) => without_advice(&outcome.err()?),
                 Err(_) => format!("no response within {DEPARTURE_WAIT:?}"),
             };
             Some(format!(

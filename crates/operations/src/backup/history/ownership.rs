@@ -90,8 +90,7 @@ impl ObjectStores {
         if is_undeleted || (&hub.name, &hub.backup.archive) != (&view.name, &view.backup.archive) {
             return Ok(Some(Ownership::Undecided));
         }
-        let mut history = catalog.history_of(hub, &histories).cloned();
-        let decision = catalog.decide(hub, url, history.as_ref(), forced);
+        let (mut history, decision) = self.next_step(hub, (url, &histories), &catalog, forced).await;
         if let (Decision::Append(record) | Decision::Superseded(Some(record)), Some(history)) =
             (&decision, &mut history)
             && catalog.backups.branches.contains(&record.archive)
@@ -145,6 +144,24 @@ impl ObjectStores {
         // A new owner that is backed up elsewhere detaches in the next round.
         let is_complete = is_saved && (!is_takeover || hub.backup.url == url);
         Ok(is_complete.then_some(if is_superseded { Ownership::Superseded } else { Ownership::Recorded }))
+    }
+
+    /// The hub's history in a location, and what it must do there. A hub keeps one history in each.
+    async fn next_step(
+        &self,
+        hub: &HubView,
+        (url, histories): (&str, &Histories),
+        catalog: &LocalCatalog,
+        forced: Option<&str>,
+    ) -> (Option<History>, Decision) {
+        let history = catalog.history_of(hub, histories);
+        let decision = catalog.decide(hub, url, history, forced);
+        if let (None, Decision::Append(_)) = (history, &decision)
+            && let Some(left) = Box::pin(self.left_history(hub, histories, &catalog.backups.cluster)).await
+        {
+            return (Some(left.clone()), Decision::Append(catalog.rejoin(hub, left)));
+        }
+        (history.cloned(), decision)
     }
 
     /// Whether the hub is fenced, or may still have to give way to a copy.

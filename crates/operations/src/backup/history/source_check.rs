@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use api::shell_word;
-use archive::history::{Cause, incarnation};
+use archive::history::{Cause, Record, incarnation};
 use archive::{Error, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::Origin;
 use engine::time::Timestamp;
 use procedures::OperationError;
+use runtime::observe::codes;
 
-use super::survey::owner_activity;
+use super::survey::{Sighting, owner_activity};
 use super::watcher::CHECK_INTERVALS;
 use crate::backup::BackupService;
 
@@ -38,9 +39,23 @@ pub(in crate::backup) struct SourceCheck {
     pub(in crate::backup) warnings: Vec<String>,
 }
 
-/// Says how to get the writes in another location. `source` is quoted for a shell.
-fn restore_from(hub: &str, source: &str) -> String {
-    format!("`outlast hub restore {hub} --from {source} --replace`")
+/// Says that the hub has continued elsewhere, if it has, and how to get those writes.
+fn continuation(hub: &str, head: &Record, later: Option<&Sighting>) -> Option<String> {
+    let url = shell_word(later.map_or(&head.moved_to, |it| &it.url));
+    let source = later.map_or_else(|| format!("--from {url}"), Sighting::source);
+    let restore = format!("`outlast hub restore {hub} {source} --replace`");
+    if !head.moved_to.is_empty() {
+        return Some(format!(
+            "its backup has moved to {url}, and this restore lacks the writes since then. To get them, run {restore}"
+        ));
+    }
+    later.map(|it| {
+        let (cluster, at) = (&it.last.cluster, show_time(it.uploaded));
+        format!(
+            "cluster {cluster} has backed it up to {url} at {at}, and this restore lacks those writes. To restore them \
+             instead, run {restore}"
+        )
+    })
 }
 
 impl BackupService {
@@ -80,9 +95,15 @@ impl BackupService {
         let own = catalog.hubs.iter().filter(|it| it.id == view.id);
         let more = own.flat_map(|it| it.former_locations.iter().chain([&it.backup.url])).chain([&origin.url]);
         let more = Vec::from_iter(more.map(String::as_str));
-        let survey = Box::pin(self.stores.survey((origin.taken_url(), history), &seen, &more)).await;
-        if survey.is_taken_over(origin.lineage, &catalog) {
-            return Err(OperationError::Superseded(view.name.clone()));
+        let survey =
+            Box::pin(self.stores.survey((origin.taken_url(), &histories, history), &seen, &more)).await;
+        if let Some(owner) = survey.takeover(origin.lineage, &catalog) {
+            let (name, source) = (&view.name, owner.source());
+            let why = format!(
+                "another cluster has taken task hub {name:?} over since this restore; to take it from that cluster, run \
+                 `outlast hub restore {name} {source} --replace`"
+            );
+            return Err(OperationError::Coded(&codes::HUB_SUPERSEDED, why));
         }
         let warnings = survey.warnings().collect();
         let last = Timestamp::from(seen.at).max(head.time());
@@ -90,24 +111,13 @@ impl BackupService {
             && !archive::mutants::active("takeover-ignores-uploads");
         let silence = self.node.config().backup.interval * SILENT_INTERVALS;
         let (left, mut ends_in) = (silence.saturating_sub(self.now().since(last.min(view.created))), None);
-        let why = if let Some(claim) = history.claim.as_ref().filter(|it| it.by != me) {
+        let why = if let Some(why) = continuation(&view.name, head, survey.later(&catalog)) {
+            why
+        } else if let Some(claim) = history.claim.as_ref().filter(|it| it.by != me) {
             format!("another cluster began to take it over at {}", show_time(claim.at.into()))
-        } else if head.cause() == Cause::Detached && head.moved_to.is_empty() {
+        } else if head.cause() == Cause::Detached {
             format!(
                 "its source, cluster {cluster}, has disabled its backup, so the store cannot show whether it runs"
-            )
-        } else if head.cause() == Cause::Detached {
-            let url = shell_word(&head.moved_to);
-            let restore = restore_from(&view.name, &url);
-            format!(
-                "its backup has moved to {url}, and this restore lacks the writes since then. To get them, run {restore}"
-            )
-        } else if let Some(later) = survey.later(&catalog) {
-            let (cluster, url, at) = (&later.last.cluster, shell_word(&later.url), show_time(later.uploaded));
-            format!(
-                "cluster {cluster} has backed it up to {url} at {at}, and this restore lacks those writes. To restore \
-                 them instead, run {}",
-                restore_from(&view.name, &format!("{url} --archive {}", shell_word(&later.last.archive)))
             )
         } else if head.archive != taken || has_uploaded {
             format!(

@@ -1,9 +1,11 @@
-//! Reads a hub's other locations for a takeover. The store that it restores from may have missed the hub's departure.
+//! Reads a hub's other locations before a change of ownership, because any one store may have missed a departure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::shell_word;
 use archive::history::{Cause, Histories, History, LocalCatalog, LocationSearch, Record, activity};
+use engine::catalog::HubView;
 use engine::catalog::backup::Activity;
 use engine::time::Timestamp;
 use futures_util::StreamExt;
@@ -11,7 +13,7 @@ use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
 use procedures::OperationError;
 
-use crate::backup::ObjectStores;
+use crate::backup::{ObjectStores, without_advice};
 
 /// How long the other locations have to answer. A former one may be gone permanently.
 const SURVEY_WAIT: Duration = Duration::from_secs(8);
@@ -29,6 +31,11 @@ pub(super) struct Sighting {
 }
 
 impl Sighting {
+    /// The options with which a restore reads its newest archive, even if other clusters use the name there.
+    pub(super) fn source(&self) -> String {
+        format!("--from {} --archive {}", shell_word(&self.url), shell_word(&self.last.archive))
+    }
+
     fn is_local(&self, catalog: &LocalCatalog) -> bool {
         catalog.owns(&self.history) || catalog.hubs.iter().any(|it| it.backup.archive == self.last.archive)
     }
@@ -62,11 +69,16 @@ impl Survey {
         self.sightings.iter().flat_map(|it| &it.records).map(|it| it.lineage).max().unwrap_or(0)
     }
 
-    /// Whether another cluster has taken the hub over with at least this lineage.
-    pub(super) fn is_taken_over(&self, lineage: u64, catalog: &LocalCatalog) -> bool {
-        let live =
+    /// Whether an archive is one of this hub's.
+    pub(super) fn includes(&self, archive: &str) -> bool {
+        self.sightings.iter().flat_map(|it| &it.records).any(|it| it.archive == archive)
+    }
+
+    /// The history in which another cluster has taken the hub over with at least this lineage.
+    pub(super) fn takeover(&self, lineage: u64, catalog: &LocalCatalog) -> Option<&Sighting> {
+        let mut live =
             self.sightings.iter().filter(|it| it.last.cause() != Cause::Deleted && !it.is_local(catalog));
-        live.flat_map(|it| &it.records).any(|it| it.cause().is_transfer() && it.lineage >= lineage)
+        live.find(|it| it.records.iter().any(|it| it.cause().is_transfer() && it.lineage >= lineage))
     }
 
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
@@ -99,32 +111,66 @@ pub(super) fn last_upload(history: &History, seen: &Activity) -> Timestamp {
 }
 
 impl ObjectStores {
-    /// Surveys the hub of `history`, which is at `url` and has the activity `seen`. Reads the locations `more` too.
+    /// Surveys the hub of `history`, which is among `histories` at `url` and has the activity `seen`.
+    ///
+    /// It also reads the locations in `more`.
     pub(super) async fn survey(
         &self,
-        (url, history): (&str, &History),
+        (url, histories, history): (&str, &Histories, &History),
         seen: &Activity,
         more: &[&str],
     ) -> Survey {
-        let (mut search, mut reads) = (LocationSearch::new(url), FuturesUnordered::new());
+        let mut search = LocationSearch::new(url);
         more.iter().for_each(|url| search.add(url));
         search.follow(history);
-        let mut survey = Survey { uploaded: last_upload(history, seen), ..Survey::default() };
+        let mut survey = self.read_locations(&mut search, &history.hub).await;
+        survey.uploaded = last_upload(history, seen);
+        // A hub that returns to a location which has missed its departure starts a second history there.
+        for other in search.find(url, histories).into_iter().filter(|it| it.id != history.id) {
+            let at = owner_activity(histories, other).await.unwrap_or_default().at.into();
+            survey.sightings.push(sighting(
+                &search,
+                url,
+                other,
+                &[(other.head().archive.clone(), at)].into(),
+            ));
+        }
+        survey
+    }
+
+    /// The history that an earlier owner has left in the hub's own location, and that the hub is to continue.
+    pub(super) async fn left_history<'a>(
+        &self,
+        hub: &HubView,
+        histories: &'a Histories,
+        cluster: &str,
+    ) -> Option<&'a History> {
+        let mut search = LocationSearch::of_hub(hub, cluster);
+        hub.origin.iter().filter(|it| it.supersedes).for_each(|it| search.add(it.taken_url()));
+        let has_departures = histories.all.iter().any(|it| !it.head().moved_to.is_empty());
+        if has_departures && search.left_history(histories).is_none() {
+            self.read_locations(&mut search, &hub.name).await;
+        }
+        search.left_history(histories)
+    }
+
+    async fn read_locations(&self, search: &mut LocationSearch, hub: &str) -> Survey {
+        let (mut survey, mut reads) = (Survey::default(), FuturesUnordered::new());
         let walk = async {
             loop {
                 while let Some(url) = search.next_url() {
                     survey.unread.insert(url.clone(), format!("no response within {SURVEY_WAIT:?}"));
-                    reads.push(async move { (self.read_location(&url, &history.hub).await, url) });
+                    reads.push(async move { (self.read_location(&url, hub).await, url) });
                 }
                 match reads.next().await {
                     Some((Ok((histories, uploads)), url)) => {
                         survey.unread.remove(&url);
                         for history in search.find(&url, &histories) {
-                            survey.sightings.push(sighting(&search, &url, history, &uploads));
+                            survey.sightings.push(sighting(search, &url, history, &uploads));
                             search.follow(history);
                         }
                     }
-                    Some((Err(why), url)) => drop(survey.unread.insert(url, why.to_string())),
+                    Some((Err(why), url)) => drop(survey.unread.insert(url, without_advice(&why))),
                     None => break,
                 }
             }

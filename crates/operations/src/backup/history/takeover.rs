@@ -1,7 +1,6 @@
 //! Plans a takeover: which owner a restore supersedes, and in which location.
 
-use api::shell_word;
-use archive::history::{Cause, Histories, History, LocalCatalog};
+use archive::history::{Cause, Histories, History, LocalCatalog, Record};
 use archive::show_time;
 use engine::catalog::HubView;
 use engine::catalog::backup::{SupersededName, TAKEOVER_SINCE, Takeover};
@@ -14,6 +13,24 @@ use super::watcher::CHECK_INTERVALS;
 use crate::backup::link::unfenced;
 use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
 use crate::backup::{BackupService, awaits_takeover, status};
+
+fn highest_lineage(history: &History) -> u64 {
+    history.records.iter().map(|it| it.lineage).max().unwrap_or(0)
+}
+
+/// The name's other owner, if the restore continues the hub that this cluster has lost to it. `data` founds its archive.
+fn lost_to<'a>(
+    catalog: &'a LocalCatalog,
+    name: &str,
+    replaced: Option<&HubView>,
+    data: Option<&Record>,
+) -> Option<&'a SupersededName> {
+    let lost = catalog.backups.superseded.iter().find(|it| it.name == name)?;
+    let is_replaced =
+        |it: &HubView| it.id.0 == lost.hub || it.origin.as_ref().is_some_and(|it| it.supersedes);
+    let is_restored = |it: &Record| it.hub_id == lost.hub && it.cluster == catalog.backups.cluster;
+    (replaced.is_some_and(is_replaced) || data.is_some_and(is_restored)).then_some(lost)
+}
 
 impl BackupService {
     /// Makes a restore a takeover if it continues a hub that this catalog does not own. A copy continues none.
@@ -34,13 +51,8 @@ impl BackupService {
         };
         let catalog = self.stores.local_catalog().await?;
         let of_data = at_source.of_archive(&plan.point.archive.id);
-        let data = of_data.and_then(|it| it.founding(&plan.point.archive.id));
-        let continues = |lost: &&SupersededName| {
-            replaced
-                .is_some_and(|it| it.id.0 == lost.hub || it.origin.as_ref().is_some_and(|it| it.supersedes))
-                || data.is_some_and(|it| it.hub_id == lost.hub && it.cluster == catalog.backups.cluster)
-        };
-        let lost = catalog.backups.superseded.iter().find(|it| it.name == name).filter(continues);
+        let lost =
+            lost_to(&catalog, &name, replaced, of_data.and_then(|it| it.founding(&plan.point.archive.id)));
         let own = replaced.and_then(|old| catalog.history_of(old, &at_own));
         let mut survey = Survey::default();
         if lost.is_some() || own.iter().chain(&of_data).any(|it| !catalog.owns(it)) {
@@ -71,18 +83,23 @@ impl BackupService {
         {
             backup.url.clone_from(&source);
         }
+        let mut owned: Option<&History> = None;
         for (url, histories, history) in [(own_url, &at_own, own), (source.as_str(), &at_source, restored)] {
             let Some(history) = history else { continue };
             let origin = &mut plan.job.origin;
-            let highest = history.records.iter().map(|it| it.lineage).max().unwrap_or(0);
-            let head = history.head();
+            let (highest, head) = (highest_lineage(history), history.head());
             // A catalog that has missed a departure no longer shows that once the hub has another archive.
             let is_lost =
                 head.cause() == Cause::Detached && lost.is_some_and(|it| it.archive == head.archive);
             let is_owned = catalog.owns(history) && !is_forked && !is_lost;
             origin.lineage =
                 origin.lineage.max(highest.saturating_add(if is_owned { 1 } else { LINEAGE_LEAP }));
-            if is_owned || origin.supersedes || (url != source && has_left) {
+            // The owner may go back to a time at which a predecessor had the hub in another location.
+            let is_own_past = head.cause() == Cause::Detached
+                && owned
+                    .is_some_and(|it| highest_lineage(it) > highest && survey.includes(&it.head().archive));
+            owned = is_owned.then_some(history);
+            if is_owned || is_own_past || origin.supersedes || (url != source && has_left) {
                 continue;
             }
             let continues_cluster_restore = replaced
@@ -112,12 +129,11 @@ impl BackupService {
             return Survey::default();
         };
         let seen = owner_activity(histories, history).await.unwrap_or_default();
-        let survey = self.stores.survey((&plan.point.url, history), &seen, more).await;
+        let survey = self.stores.survey((&plan.point.url, histories, history), &seen, more).await;
         if let Some(later) = survey.later(catalog).filter(|it| it.url != history.head().moved_to) {
-            let (at, url) = (show_time(later.uploaded), shell_word(&later.url));
-            plan.warnings.push(format!(
-                "The hub was backed up elsewhere at {at}. For those writes, pass --from {url}."
-            ));
+            let (at, source) = (show_time(later.uploaded), later.source());
+            plan.warnings
+                .push(format!("The hub was backed up elsewhere at {at}. For those writes, pass {source}."));
         }
         plan.warnings.extend(survey.warnings());
         survey
@@ -161,7 +177,7 @@ impl BackupService {
         if let Some(history) = histories.of_archive(&lost.archive) {
             takeover.archive.clone_from(&history.head().archive);
             takeover.seen = owner_activity(&histories, history).await.unwrap_or_default();
-            origin.lineage = history.records.iter().map(|it| it.lineage).fold(origin.lineage, u64::max);
+            origin.lineage = origin.lineage.max(highest_lineage(history));
         }
         origin.lineage = origin.lineage.saturating_add(LINEAGE_LEAP);
         (origin.supersedes, origin.takeover) = (true, Some(Box::new(takeover)));

@@ -95,10 +95,7 @@ fn with_remedy(error: OperationError, remedy: &str) -> OperationError {
     if !matches!(error, OperationError::Archive(_)) {
         return error;
     }
-    // The store's own advice is for a hub without a link.
-    let cause = error.to_string();
-    let cause = cause.split(". If the store is lost").next().unwrap_or_default();
-    OperationError::Coded(error.code(), format!("{cause}. {remedy}"))
+    OperationError::Coded(error.code(), format!("{}. {remedy}", super::without_advice(&error)))
 }
 
 pub(super) fn decode_record(bytes: &[u8]) -> Result<Record, OperationError> {

@@ -62,26 +62,37 @@ fn an_old_disk_that_has_missed_a_move_freezes_and_can_take_over_in_the_new_locat
 
 #[test]
 fn a_restore_from_a_former_location_names_the_new_one_and_takes_over_there() {
-    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let BackedUp { server, store, scratch, first: earliest } = BackedUp::start(1, FREQUENT);
     let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
     start(&server, "orders", "moved");
     move_backup(&server, &second);
     wait_for_departure(&server, &first, &second);
     start(&server, "orders", "later");
     create(&server, "orders");
+    let archive = own_archive(&server);
     server.kill();
 
     let new = Server::start_with(&scratch.join("new"), FREQUENT);
     let plan = run(&new, &format!("cluster restore --from {first} --dry-run"));
     assert!(plan.to_string().contains(&format!("pass --from {second}")), "{plan}");
     run(&new, &format!("cluster restore --from {first} --yes"));
-    let remedy = format!("hub restore orders --from {second} --replace");
+    let remedy = format!("hub restore orders --from {second} --archive {archive} --replace");
     refused(&new, "hub thaw orders --yes", &remedy);
     run(&new, &format!("{remedy} --yes"));
     run(&new, "hub thaw orders --yes");
     assert_eq!(instances(&new, "orders"), ["first", "later", "moved"]);
     assert_eq!(run(&new, "backup create orders")["url"], second);
     assert_frozen(&Server::start_with(&scratch.join("data"), FREQUENT));
+
+    // The owner goes back to a time before the move, which takes nothing over.
+    run(&new, &format!("hub restore orders --from {first} --at {earliest} --replace --no-preview --yes"));
+    assert_eq!(run(&new, "hub thaw orders --yes")["supersedes"], Value::Null);
+    assert_eq!(instances(&new, "orders"), ["first"]);
+    create(&new, "orders");
+    let third = Server::start_with(&scratch.join("third"), FREQUENT);
+    run(&third, &format!("cluster restore --from {first} --yes"));
+    run(&third, "hub thaw orders --yes --force");
+    assert_frozen(&new);
 }
 
 #[test]
@@ -248,4 +259,61 @@ fn a_hub_that_has_yielded_points_to_the_owner_once_its_store_accepts_that() {
     assert!(!run(&server, "backup list orders").to_string().contains("detached"));
     bucket.deny("east", &[]);
     wait_for_departure(&server, "s3://second", "s3://first");
+}
+
+/// Takes the hub over with these options of `hub restore`, and adds an instance.
+fn take_over(server: &Server, options: &str, id: &str) {
+    run(server, &format!("hub restore orders {options} --no-preview --yes"));
+    run(server, "hub thaw orders --yes --force");
+    start(server, "orders", id);
+    create(server, "orders");
+}
+
+#[test]
+fn a_hub_continues_its_history_in_a_location_that_another_owner_has_left() {
+    let BackedUp { server: east, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
+    let [west, north] = ["west", "north"].map(|name| Server::start_with(&scratch.join(name), FREQUENT));
+    take_over(&west, &format!("--from {first} --as orders"), "west1");
+    move_backup(&west, &second);
+    assert_frozen(&east);
+    take_over(&east, "--replace", "east1");
+    assert_frozen(&west);
+    take_over(&west, "--replace", "west2");
+    assert_frozen(&east);
+
+    // It has never been in the first location, so only the second shows that the history there is its own.
+    take_over(&north, &format!("--from {second} --as orders"), "north1");
+    move_backup(&north, &first);
+    assert_frozen(&west);
+    take_over(&east, "--replace", "east2");
+    assert_frozen(&north);
+    assert_eq!(instances(&east, "orders"), ["east1", "east2", "first", "north1", "west1", "west2"]);
+}
+
+#[test]
+fn a_takeover_of_an_older_history_stops_the_owner_of_a_second_one_in_that_location() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let east = leave_unrecorded(&bucket, &scratch);
+    let list = run(&start_on(&bucket, &scratch, "reader", &[]), "backup list orders --from s3://first");
+    let stale = list["history"][0]["archive"].as_str().unwrap();
+    let west = start_on(&bucket, &scratch, "west", &[]);
+    run(&west, "backup enable --default --to s3://first");
+    run(&west, "hub restore orders --from s3://second --as orders --no-preview --yes");
+    run(&west, "hub thaw orders --yes --force");
+    create(&west, "orders");
+    east.kill();
+
+    let north = start_on(&bucket, &scratch, "north", &[]);
+    run(
+        &north,
+        &format!("hub restore orders --from s3://first --archive {stale} --as orders --no-preview --yes"),
+    );
+    refused(
+        &north,
+        "hub thaw orders --yes",
+        &format!("--from s3://first --archive {} --replace", own_archive(&west)),
+    );
+    run(&north, "hub thaw orders --yes --force");
+    assert_frozen(&west);
 }

@@ -98,12 +98,19 @@ impl World {
             items(&plan["groups"]).iter().filter(|it| text(&it["group"]).starts_with("orders/")),
         );
         let lacks_source = groups.iter().any(|it| it["source"] == "none");
+        // Without the store, a plan can only warn that it may miss a newer archive.
+        let (missed, archive) = (plan["missed"].to_string(), &self.history.live().archive);
+        let is_outdated = missed.contains(archive)
+            || (missed.contains("it is unknown whether") && groups.is_empty() && {
+                let status = self.owner.client().send("GET hubs/orders/backup", &Value::Null);
+                status.is_ok_and(|it| it["hubs"][0]["archive"] != *archive)
+            });
         // The survivor may have the only replica of both partitions, possibly of an earlier lineage.
         if !groups.is_empty() && !lacks_source {
             self.decide(&before["instances"]);
-        } else if lacks_source || plan["missed"].to_string().contains(&self.history.live().archive) {
+        } else if lacks_source || is_outdated {
             self.history.may_lack_log = true;
-            let is_linked = plan["missed"].to_string().contains("outlast link delete orders");
+            let is_linked = missed.contains("outlast link delete orders");
             if is_linked {
                 self.end_link();
             }
