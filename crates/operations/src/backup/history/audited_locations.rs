@@ -52,13 +52,13 @@ impl Locations {
         }
     }
 
-    fn change(&mut self, url: String, event: &AuditEventView) {
-        let left = self.current.replace(url.clone()).filter(|it| !it.is_empty() && *it != url);
+    fn change(&mut self, url: &str, event: &AuditEventView) {
+        let left = self.current.replace(url.to_owned()).filter(|it| !it.is_empty() && it != url);
         self.departures.retain(|it| it.url != url);
         let (hub, to) = (event.on.clone(), String::new());
         self.departures.extend(left.map(|url| Departure { hub, url, to, at: event.at }));
         if !url.is_empty() {
-            self.departures.iter_mut().for_each(|it| it.to.clone_from(&url));
+            self.departures.iter_mut().for_each(|it| url.clone_into(&mut it.to));
         }
     }
 }
@@ -85,7 +85,7 @@ impl AuditedLocations {
         }
         let hub = self.hubs.entry(event.on.clone()).or_default();
         match operation {
-            AdminOp::EnableBackup | AdminOp::DisableBackup => hub.change(url.unwrap_or_default(), event),
+            AdminOp::EnableBackup | AdminOp::DisableBackup => hub.change(&url.unwrap_or_default(), event),
             AdminOp::ReplaceHub => hub.current = url.or(hub.current.take()),
             _ => {
                 self.ended.append(&mut hub.departures);
