@@ -119,6 +119,15 @@ fn awaits_fence(catalog: &LocalCatalog, hub: &str, url: &str, found: &[&History]
     })
 }
 
+/// Whether an owner holds a pending fence for `url`; `None` until its descriptor is written. It would take a departure
+/// there for a rival's, and yield too.
+fn brings_fence(histories: &Histories, owner: &History, url: &str) -> Option<bool> {
+    match histories.archives.get(&owner.head().archive) {
+        Some((_, descriptor)) => Some(descriptor.fences.iter().any(|it| it.url == url)),
+        None => owner.head().cause().is_end().then_some(false),
+    }
+}
+
 /// Whether a later owner counts. Release 0.1.0 let an operator practise a takeover in a location that the hub had left,
 /// so its owner counts only once it is seen to upload.
 async fn is_running(histories: &Histories, owner: &History, rivals: &mut Rivals) -> Result<bool, Error> {
@@ -212,7 +221,12 @@ impl ObjectStores {
                 }
                 self.note_owner((view.id.0, url), winner, &catalog).await?;
                 self.fence(view, winner, &catalog).await?;
-                return self.point_to_owner(view, url).await.map(|()| Settled::Yielded);
+                match brings_fence(&histories, winner, &view.backup.url) {
+                    None => return Ok(Settled::No),
+                    Some(false) => self.point_to_owner(view, url).await?,
+                    Some(true) => {}
+                }
+                return Ok(Settled::Yielded);
             }
             let mut is_saved = true;
             for (history, decision) in decisions {

@@ -3,6 +3,7 @@
 use super::copies::copy;
 use super::history::causes;
 use super::linked::{SharedStore, wait_for_probe, wait_until_ready};
+use super::locations::wait_for_departure;
 use super::*;
 
 /// Writes an instance and waits until the standby has it.
@@ -50,6 +51,38 @@ fn a_standby_takes_over_without_the_store_and_fences_the_owner_when_it_returns()
     assert_eq!(field(&receipt["lost_requests"], "id"), ["lost"]);
     run(&west, "link replay orders --yes");
     assert_eq!(instances(&west, "orders"), ["kept", "later", "lost"]);
+}
+
+#[test]
+fn a_new_owner_keeps_the_hub_if_the_old_one_yields_before_its_fence_is_written() {
+    let [first, second, third] = [(); 3].map(|()| SharedStore::new());
+    let [mut east, mut west] = ["east", "west"].map(|name| Server::start_with(&first.0.join(name), FREQUENT));
+    first.link(&east, &west);
+    run(&east, &format!("backup enable orders --to {}", second.url()));
+    let url = run(&east, "link status orders")["url"].clone();
+    west.poll_json(&words("link status orders"), |link| link["url"] == url && link["state"] == "ready");
+    run(&west, "link switchover orders --abort-after 2m");
+    wait_until_ready(&east, "standby");
+    replicate(&west, &east, "kept");
+    second.set("down");
+    west.stop();
+
+    run(&east, "link failover orders --without-store --yes");
+    run(&east, &format!("backup enable orders --to {}", third.url()));
+    let moved_to = run(&east, "backup create orders")["url"].clone();
+    wait_for_departure(&east, &first.url(), moved_to.as_str().unwrap());
+    east.stop();
+    second.set("up");
+    west.restart();
+    west.poll_json(&words("backup status orders"), |it| {
+        it["hubs"][0]["freezes"].to_string().contains("superseded")
+    });
+
+    east.restart();
+    wait_for_fences(&east);
+    wait_until_ready(&west, "standby");
+    start(&east, "orders", "later");
+    assert_eq!(instances(&east, "orders"), ["kept", "later"]);
 }
 
 #[test]

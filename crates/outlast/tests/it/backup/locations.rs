@@ -4,7 +4,7 @@ use super::copies::copy;
 use super::*;
 
 /// Waits until the history in a location ends with a move to another.
-fn wait_for_departure(server: &Server, from: &str, to: &str) {
+pub(super) fn wait_for_departure(server: &Server, from: &str, to: &str) {
     server.poll_json(&words(&format!("backup list orders --from {from}")), |list| {
         list["history"].as_array().and_then(|it| it.last()).is_some_and(|it| it["moved_to"] == to)
     });
