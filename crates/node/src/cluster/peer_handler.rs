@@ -20,7 +20,7 @@ use runtime::observe::pulse::Pulse;
 use runtime::transport::frame::{self, Frame, Kind};
 use runtime::transport::links::{FrameHandler, Peer};
 use storage::GroupKey;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::duplicates::DuplicateNodes;
 use super::node_lease::Leasing;
@@ -53,6 +53,8 @@ pub struct PeerHandler {
     pub(crate) on_disk: Mutex<OnDisk>,
     /// Partitions whose replica here is closed.
     broken: Mutex<BTreeMap<(HubId, PartitionId), Broken>>,
+    /// Partitions whose replica here is opening. Its log is then neither among the recovered ones nor in the registry.
+    pub(crate) opening: watch::Sender<BTreeSet<(HubId, PartitionId)>>,
     /// The salvaged state of closed replicas with a corrupt log.
     pub(crate) corrupt_replicas: CorruptReplicas,
     /// The replicas of ended lineages that are not quarantined yet.
@@ -122,6 +124,7 @@ impl PeerHandler {
             report_lock: Mutex::default(),
             on_disk: Mutex::default(),
             broken: Mutex::default(),
+            opening: watch::Sender::default(),
             corrupt_replicas: CorruptReplicas::default(),
             ended: EndedReplicas::default(),
         }

@@ -151,10 +151,16 @@ impl Node {
 
     async fn report_replicas(&self, Request { groups, wait_ms }: Request) -> Report {
         let groups: BTreeSet<Group> = groups.into_iter().map(GroupId::key).collect();
-        let is_restarting = groups.iter().any(|group| self.peer_handler.is_restarting(*group));
-        let (mut closed, me) = (self.closed_replicas(&groups), self.gateway().me());
-        let open =
-            Vec::from_iter(groups.iter().filter_map(|(hub, partition)| self.registry.get(*hub, *partition)));
+        let (mut opening, me) = (self.peer_handler.opening.subscribe(), self.gateway().me());
+        let (is_changing, mut closed, open) = {
+            // No replica starts to open while this is held.
+            let settled = opening.wait_for(|it| it.is_disjoint(&groups));
+            let settled = timeout(Duration::from_millis((wait_ms / 3).into()), settled).await;
+            let is_restarting = groups.iter().any(|group| self.peer_handler.is_restarting(*group));
+            let closed = self.closed_replicas(&groups);
+            let open = groups.iter().filter_map(|(hub, partition)| self.registry.get(*hub, *partition));
+            (is_restarting || settled.is_err(), closed, Vec::from_iter(open))
+        };
         let mut inspections = Vec::new();
         for (replica, address) in open {
             closed.remove(&replica.key);
@@ -177,7 +183,7 @@ impl Node {
         let ended = timeout(Duration::from_millis(wait_ms.into()), self.ended_evidence(&groups));
         let (running, ended) = tokio::join!(biased; join_all(inspections), ended);
         let ended = ended.ok().and_then(Result::ok).map(|ended| closed.extend(ended));
-        let is_partial = is_restarting || ended.is_none() || running.iter().any(Option::is_none);
+        let is_partial = is_changing || ended.is_none() || running.iter().any(Option::is_none);
         let closed = closed.into_iter().map(|(key, evidence)| ReplicaReport {
             group: GroupId::of(place_of(key)),
             evidence,

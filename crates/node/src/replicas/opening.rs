@@ -149,7 +149,8 @@ impl Node {
             ));
         }
         self.check_lineage(key)?;
-        self.try_open(key, machine, replica_spec, with).inspect_err(|halt| {
+        self.peer_handler.opening.send_modify(|it| it.extend([(hub, partition)]));
+        let opened = self.try_open(key, machine, replica_spec, with).inspect_err(|halt| {
             if halt.is_shortage() {
                 // The replica is intact, so the next caller retries.
                 return;
@@ -157,7 +158,9 @@ impl Node {
             let why = if halt.is_damage() { Broken::Damaged } else { Broken::Failed };
             self.peer_handler.broke((hub, partition), why(key));
             self.metrics.partitions.halted.inc();
-        })
+        });
+        self.peer_handler.opening.send_if_modified(|it| it.remove(&(hub, partition)));
+        opened
     }
 
     fn try_open(

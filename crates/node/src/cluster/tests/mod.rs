@@ -2,6 +2,7 @@
 
 mod disk_space;
 mod edition;
+mod evidence;
 mod leader_balance;
 mod lease;
 mod liveness;
