@@ -36,7 +36,7 @@ impl Departure {
     /// The record that an [unrecorded](Self::unrecorded) history lacks. Its owner has last uploaded at `uploaded`.
     pub fn record(&self, history: &History, cluster: &str, uploaded: Timestamp) -> Option<Record> {
         let head = history.head();
-        if head.cause().is_end() || self.to == self.url {
+        if head.cause().is_end() {
             None
         } else if head.cluster == cluster {
             // A derived record would not freeze an old disk.
@@ -44,8 +44,9 @@ impl Departure {
             (!self.is_followed_by(uploaded)).then_some(end)
         } else {
             // Another cluster took over afterwards. It stays the owner here, and searches lead on to the hub.
-            let is_unnamed =
-                !self.to.is_empty() && history.owners().all(|it| !it.former_locations.contains(&self.to));
+            let names_it =
+                |it: &Record| it.cause() == Cause::Resumed && it.former_locations.contains(&self.to);
+            let is_unnamed = !self.to.is_empty() && !history.owners().any(names_it);
             let named = Record {
                 former_locations: vec![self.to.clone()],
                 ..head.followed_by(Cause::Resumed, head.time())

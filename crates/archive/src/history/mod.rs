@@ -11,6 +11,7 @@ mod expiry;
 mod locations;
 mod record;
 mod search;
+mod snapshot_locations;
 mod store;
 mod succession;
 

@@ -126,7 +126,8 @@ pub struct Record {
     /// Of a departure: the location in which the hub continues. Empty if its backup is disabled.
     #[prost(string, tag = "16")]
     pub moved_to: String,
-    /// The locations that the hub had left. Their stores may have missed its departure.
+    /// The locations that the hub had left. Their stores may have missed its departure. A derived record lists those that
+    /// catalog snapshots name, which may be later ones too.
     #[prost(string, repeated, tag = "17")]
     pub former_locations: Vec<String>,
 }

@@ -14,6 +14,8 @@ pub const LOCATIONS_MAX: usize = 64;
 pub struct LocationSearch {
     /// Where the search began.
     start: String,
+    /// The cluster that searches for its own hub, if one does.
+    own_cluster: String,
     /// Of the hub, and of its predecessors and successors in the histories read so far.
     incarnations: BTreeSet<String>,
     pub(super) clusters: BTreeSet<String>,
@@ -33,6 +35,7 @@ impl LocationSearch {
         let mut search = Self::new(&hub.backup.url);
         search.incarnations.insert(incarnation(hub));
         search.clusters.insert(cluster.to_owned());
+        cluster.clone_into(&mut search.own_cluster);
         hub.former_locations.iter().for_each(|url| search.add(url));
         search
     }
@@ -73,7 +76,11 @@ impl LocationSearch {
         for record in self.records(history) {
             self.incarnations.extend(Some(record.incarnation.clone()).filter(|it| !it.is_empty()));
             self.clusters.insert(record.cluster.clone());
-            record.former_locations.iter().chain([&record.moved_to]).for_each(|url| self.add(url));
+            // A cluster knows its own moves. Catalog snapshots also show those of a copy of its data directory.
+            if !record.is_derived || record.cluster != self.own_cluster || record.cause() == Cause::Resumed {
+                record.former_locations.iter().for_each(|url| self.add(url));
+            }
+            self.add(&record.moved_to);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Reads and writes histories. A load takes four rounds of concurrent requests.
+//! Reads and writes histories. A load takes four rounds of concurrent requests, or six if it derives records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -93,6 +93,7 @@ impl Histories {
                 }
             }
             found.derive(hub, &claims);
+            found.add_snapshot_locations(bucket).await?;
             Ok(found)
         })
     }

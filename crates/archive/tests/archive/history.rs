@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use archive::fork::Position;
-use archive::history::{Cause, Histories, History, Record, expiry_time};
-use archive::objects::{CatalogSnapshot, Claim, ClusterRecovery, Descriptor};
+use archive::history::{Cause, Histories, History, LocationSearch, Record, expiry_time};
+use archive::objects::{CatalogHub, CatalogSnapshot, Claim, ClusterRecovery, Descriptor};
 use engine::catalog::CreateHub;
 
 use crate::support::{MemoryStore, Objects, time, wait};
@@ -55,6 +55,27 @@ fn released() -> Arc<MemoryStore> {
     claim(&store, "a2", "link", 30);
     claim(&store, "b1", "hash", 40);
     store
+}
+
+#[test]
+fn catalog_snapshots_name_the_other_locations_of_a_released_hub() {
+    // Each word is the hub's location in one snapshot. Its archive here is in `a`, and `-` is a catalog without it.
+    for (locations, expected) in [("a", ""), ("b a a c", "b c"), ("x - b a - y", "b"), ("x - y", "")] {
+        let store = MemoryStore::with(Objects::new());
+        describe(&store, "a1", 1, 10);
+        for (audit_number, url) in (1..).zip(locations.split(' ')) {
+            let (name, archive) = (if url == "-" { "bills" } else { "orders" }.into(), format!("{url}1"));
+            let hubs = vec![CatalogHub { name, url: url.into(), archive, origin: None }];
+            let snapshot = CatalogSnapshot { cluster: "a".into(), audit_number, hubs, ..Default::default() };
+            wait(store.bucket().put_catalog(&snapshot)).unwrap();
+        }
+        assert!(wait(load(&store, "a1").save(&store.bucket())).unwrap());
+        store.objects().retain(|path, _| !path.starts_with("catalogs/"));
+        let mut search = LocationSearch::new("a");
+        search.follow(&load(&store, "a1"));
+        let found = Vec::from_iter(std::iter::from_fn(|| search.next_url()));
+        assert_eq!(found.join(" "), expected, "{locations}");
+    }
 }
 
 #[test]

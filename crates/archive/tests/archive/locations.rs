@@ -227,3 +227,13 @@ fn a_released_departure_ends_only_a_history_that_nobody_has_continued() {
     search.follow(&later);
     assert_eq!(search.next_url().as_deref(), Some("b"));
 }
+
+#[test]
+fn a_cluster_does_not_follow_the_released_move_of_its_copy() {
+    let own =
+        history(&[Record { former_locations: vec!["b".into()], ..derived("x", Cause::Enabled, "a1", 1) }]);
+    for (cluster, expected) in [("x", None), ("y", Some("b"))] {
+        let mut search = OtherLocations::new(&hub(cluster, "a", "a1"), cluster, Some(&own));
+        assert_eq!(search.next_url().as_deref(), expected, "{cluster}");
+    }
+}

@@ -14,6 +14,9 @@ use crate::backup::link::unfenced;
 use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
 use crate::backup::{BackupService, awaits_takeover, status};
 
+const UNRECORDED_MOVES: &str = "Release 0.1.0 began this backup, and did not record moves. If the hub has used several \
+    locations, restore only from the last one: takeovers from two of them may not stop each other.";
+
 fn highest_lineage(history: &History) -> u64 {
     history.records.iter().map(|it| it.lineage).max().unwrap_or(0)
 }
@@ -165,6 +168,7 @@ impl BackupService {
             head.cluster,
             self.node.config().backup.interval * CHECK_INTERVALS
         ));
+        plan.warnings.extend(head.is_derived.then(|| UNRECORDED_MOVES.to_owned()));
         Ok(())
     }
 

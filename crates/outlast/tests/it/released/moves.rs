@@ -120,3 +120,31 @@ fn a_takeover_from_a_released_test_cluster_stops_for_the_hub_that_still_runs() {
     refused(new, "hub thaw stock --yes", &format!("has backed it up to {STORE}-second"));
     write_and_back_up(source, "stock", "last");
 }
+
+#[test]
+fn restores_from_two_locations_of_a_cluster_that_was_never_upgraded_leave_one_owner() {
+    let mut nodes = unpack();
+    for name in ["n1", "n2", "n3"] {
+        std::fs::remove_dir_all(nodes.scratch.join(name)).unwrap();
+    }
+    (0..2).for_each(|_| nodes.start());
+    let [east, west] = &nodes.servers[..] else { unreachable!() };
+    // No snapshot in this location shows the move of `stock`.
+    let plan = run(west, &format!("hub restore stock --from {STORE}-second --as stock --dry-run"));
+    assert!(plan.to_string().contains("did not record moves"), "{plan}");
+
+    let restore = format!("hub restore orders --from {STORE}-first");
+    let plan = run(west, &format!("{restore} --as orders --dry-run"));
+    assert!(plan.to_string().contains(&format!("pass --from {STORE}-second")), "{plan}");
+    run(west, &format!("{restore} --as orders --yes"));
+    refused(west, "hub thaw orders --yes", &format!("has backed it up to {STORE}-second"));
+
+    run(east, &format!("cluster restore --from {STORE}-second --yes"));
+    run(east, "hub thaw orders --yes");
+    write_and_back_up(east, "orders", "east");
+    refused(west, "hub thaw orders --yes --force", "OL-6016");
+    run(west, &format!("{restore} --replace --yes"));
+    run(west, "hub thaw orders --yes --force");
+    wait_until_superseded(east, "orders");
+    start(west, "orders", "west");
+}
