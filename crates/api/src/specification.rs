@@ -215,7 +215,7 @@ pub struct ChangePlan {
     /// The rolling upgrades that must complete before the services match the specification, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrades: Vec<u32>,
-    /// What those upgrades cannot verify. The plan ID does not depend on it.
+    /// What those upgrades cannot verify, and the stores that have missed a backup move. Not part of the plan ID.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

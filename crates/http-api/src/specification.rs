@@ -72,6 +72,7 @@ async fn apply(
         let (version, mut steps) =
             if given == name { (layout.cluster_settings.version, steps) } else { (u64::MAX, Vec::new()) };
         let locations = backup::probe_locations(&app, &mut steps).await?;
+        let departures = backup::departures(&layout, &steps);
         let steps = audited_commands(&by, &given, steps);
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
         let reply = Box::pin(app.node()?.apply_plan(plan)).await;
@@ -91,6 +92,7 @@ async fn apply(
             }
             _ => (planned.plan, planned.applied) = (given, true),
         }
+        planned.warnings.extend(backup::record_departures(&app, &departures).await?);
     }
     Ok(JsonBody(planned))
 }

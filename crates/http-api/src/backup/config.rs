@@ -188,6 +188,27 @@ pub(crate) async fn probe_locations(app: &App, steps: &mut [Step]) -> Result<Vec
     Ok(locations)
 }
 
+/// The hubs whose backup these steps may move or disable, each with its current location.
+pub(crate) fn departures<'a>(layout: &'a Layout, steps: &[Step]) -> Vec<(&'a str, &'a str)> {
+    let hubs = steps.iter().flat_map(|(_, commands)| commands).filter_map(|command| match command {
+        Command::SetBackup(set) => find_hub(layout, &set.hub).ok().filter(|it| it.backup.is_enabled()),
+        _ => None,
+    });
+    hubs.map(|it| (it.name.as_str(), it.backup.url.as_str())).collect()
+}
+
+/// Returns a warning for each of the [`departures`] that its store has missed.
+pub(crate) async fn record_departures(
+    app: &App,
+    departures: &[(&str, &str)],
+) -> Result<Vec<String>, Problem> {
+    let mut records = Vec::new();
+    for (hub, url) in departures {
+        records.push(app.backup()?.stores().record_departure(hub, url));
+    }
+    Ok(futures_util::future::join_all(records).await.into_iter().flatten().collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

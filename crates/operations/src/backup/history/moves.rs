@@ -9,6 +9,7 @@ use engine::catalog::HubView;
 use futures_util::future::BoxFuture;
 use procedures::OperationError;
 
+use super::Ownership;
 use crate::backup::{BackupService, ObjectStores, Selector, awaits_takeover, without_advice};
 
 /// How long a move waits for the former store, which may be gone.
@@ -32,14 +33,17 @@ impl ObjectStores {
     pub fn record_departure<'a>(&'a self, hub: &'a str, url: &'a str) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
             let record = async {
-                let (view, _) = self.node.current_hub(hub).await?;
-                if view.backup.url != url && view.drill == 0 {
-                    self.check_ownership(&view, url).await?;
+                let (view, partitions) = self.node.current_hub(hub).await?;
+                // A hub that awaits its takeover has written nothing there.
+                if view.backup.url == url || view.drill != 0 || awaits_takeover(&view, &partitions).await? {
+                    return Ok(true);
                 }
-                Ok::<(), OperationError>(())
+                Ok::<_, OperationError>(self.check_ownership(&view, url).await? != Ownership::Undecided)
             };
             let why = match tokio::time::timeout(DEPARTURE_WAIT, Box::pin(record)).await {
-                Ok(outcome) => without_advice(&outcome.err()?),
+                Ok(Ok(true)) => return None,
+                Ok(Ok(false)) => "the hub was changed meanwhile".to_owned(),
+                Ok(Err(why)) => without_advice(&why),
                 Err(_) => format!("no response within {DEPARTURE_WAIT:?}"),
             };
             Some(format!(

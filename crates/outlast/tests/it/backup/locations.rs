@@ -145,6 +145,26 @@ fn a_store_that_has_missed_a_move_learns_of_it_from_any_later_owner() {
 }
 
 #[test]
+fn a_cluster_file_that_moves_a_backup_records_the_departure_or_warns() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let (server, file) = (start_on(&bucket, &scratch, "east", &[]), scratch.join("cluster.toml"));
+    back_up(&server, 1, "s3://first");
+    let apply = |url: &str| {
+        std::fs::write(&file, format!("[hubs.orders.backup]\nto = \"{url}\"\n")).unwrap();
+        let command = ["cluster", "apply", file.to_str().unwrap()];
+        let plan = server.run_json(&command)["plan"].as_str().unwrap().to_owned();
+        let applied = server.run_json(&[&command[..], &["--plan", &plan]].concat());
+        create(&server, "orders");
+        applied["warnings"].clone()
+    };
+    assert_eq!(apply("s3://second"), Value::Null);
+    assert!(run(&server, "backup list orders --from s3://first").to_string().contains("detached"));
+    bucket.deny("east", &["second"]);
+    let warnings = apply("s3://third").to_string();
+    assert!(warnings.contains("s3://second has not recorded"), "{warnings}");
+}
+
+#[test]
 fn a_hub_that_returns_to_a_location_or_to_another_name_of_it_keeps_running() {
     let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     std::os::unix::fs::symlink(&store, scratch.join("alias")).unwrap();
