@@ -228,12 +228,16 @@ impl ObjectStores {
                 }
                 return Ok(Settled::Yielded);
             }
-            let mut is_saved = true;
+            let (mut is_saved, mut settled) = (true, Settled::Yes);
             for (history, decision) in decisions {
                 search.follow(history);
                 let Decision::Append(record) = decision else { continue };
                 // A hub that can never write again must not fence one that can.
                 if self.is_barred(view).await? {
+                    // A fork may still end in its favour.
+                    if !self.is_fenced(view).await? {
+                        settled = Settled::No;
+                    }
                     continue;
                 }
                 if history.head().cluster == catalog.backups.cluster
@@ -253,7 +257,7 @@ impl ObjectStores {
                 is_saved = is_saved && history.save(&self.bucket(url)?).await?;
             }
             if is_saved {
-                return Ok(Settled::Yes);
+                return Ok(settled);
             }
         }
         Err(refuses_records(&view.name))
