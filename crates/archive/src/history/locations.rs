@@ -97,7 +97,7 @@ impl OtherLocations {
                 incarnation: incarnation(hub),
                 generation: 0,
                 is_derived: false,
-                ..head.clone()
+                ..head.followed_by(head.cause(), head.time())
             };
             return Decision::Append(own.detached(to, catalog.now));
         }

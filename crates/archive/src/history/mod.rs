@@ -117,6 +117,15 @@ impl History {
         self.owners().filter(move |it| it.number > number)
     }
 
+    /// The time from which an archive is not the hub's. A former owner keeps writing its own.
+    pub fn replaced_at(&self, archive: &str) -> Option<Timestamp> {
+        let founding = self.founding(archive)?;
+        if !founding.is_derived && self.owners().all(|it| it.archive != archive) {
+            return Some(founding.time());
+        }
+        self.after(archive).find(|it| it.archive != archive).map(Record::time)
+    }
+
     /// The first record of each archive that has not expired, oldest first.
     pub fn archives(&self) -> Vec<&Record> {
         let is_first = |it: &&Record| self.founding(&it.archive).is_some_and(|of| of.number == it.number);

@@ -126,8 +126,8 @@ pub struct Record {
     /// Of a departure: the location in which the hub continues. Empty if its backup is disabled.
     #[prost(string, tag = "16")]
     pub moved_to: String,
-    /// The locations that the hub had left. Their stores may have missed its departure. A derived record lists those that
-    /// catalog snapshots name, which may be later ones too.
+    /// The locations that the hub had left. Their stores may have missed its departure. A derived record lists all
+    /// other locations of its cluster instead, because the hub may have moved from or to any of them.
     #[prost(string, repeated, tag = "17")]
     pub former_locations: Vec<String>,
 }
@@ -140,7 +140,8 @@ impl Record {
 
     /// A later event of the same archive.
     pub fn followed_by(&self, cause: Cause, at: Timestamp) -> Self {
-        Self { cause: cause.into(), at: at.into(), moved_to: String::new(), ..self.clone() }
+        let former_locations = if self.is_derived { Vec::new() } else { self.former_locations.clone() };
+        Self { cause: cause.into(), at: at.into(), moved_to: String::new(), former_locations, ..self.clone() }
     }
 
     /// The departure of the archive's hub to the location `to`.

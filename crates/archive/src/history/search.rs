@@ -14,8 +14,8 @@ pub const LOCATIONS_MAX: usize = 64;
 pub struct LocationSearch {
     /// Where the search began.
     start: String,
-    /// The cluster that searches for its own hub, if one does.
-    own_cluster: String,
+    /// Whether a running hub searches, and not a takeover.
+    is_of_owner: bool,
     /// Of the hub, and of its predecessors and successors in the histories read so far.
     incarnations: BTreeSet<String>,
     pub(super) clusters: BTreeSet<String>,
@@ -35,7 +35,7 @@ impl LocationSearch {
         let mut search = Self::new(&hub.backup.url);
         search.incarnations.insert(incarnation(hub));
         search.clusters.insert(cluster.to_owned());
-        cluster.clone_into(&mut search.own_cluster);
+        search.is_of_owner = true;
         hub.former_locations.iter().for_each(|url| search.add(url));
         search
     }
@@ -67,17 +67,22 @@ impl LocationSearch {
 
     /// The history in the first location that an earlier owner has left for one of the hub's other locations.
     pub fn left_history<'a>(&self, histories: &'a Histories) -> Option<&'a History> {
-        let has_left = |it: &&History| it.claim.is_none() && self.urls.contains(&it.head().moved_to);
+        // The hub's own claim precedes the record with which it continues that history.
+        let is_free = |it: &History| it.claim.as_ref().is_none_or(|it| self.incarnations.contains(&it.by));
+        let has_left = |it: &&History| is_free(it) && self.urls.contains(&it.head().moved_to);
         histories.newest_of(|it| self.clusters.contains(&it.cluster)).filter(has_left)
     }
 
     /// Adds the locations that a history of the hub names.
     pub fn follow(&mut self, history: &History) {
-        for record in self.records(history) {
+        let records = self.records(history);
+        // Catalog snapshots only suggest locations. That justifies checking a takeover, but not freezing at an upgrade.
+        let is_taken =
+            !self.is_of_owner || records.iter().any(|it| it.cause().is_takeover() && !it.is_derived);
+        for record in records {
             self.incarnations.extend(Some(record.incarnation.clone()).filter(|it| !it.is_empty()));
             self.clusters.insert(record.cluster.clone());
-            // A cluster knows its own moves. Catalog snapshots also show those of a copy of its data directory.
-            if !record.is_derived || record.cluster != self.own_cluster || record.cause() == Cause::Resumed {
+            if is_taken || !record.is_derived || record.cause() == Cause::Resumed {
                 record.former_locations.iter().for_each(|url| self.add(url));
             }
             self.add(&record.moved_to);

@@ -1,42 +1,45 @@
-//! Finds a hub's other locations in catalog snapshots, which are the only trace of a move by release 0.1.0.
-//!
-//! A cluster uploads a snapshot to every location in use. So a store shows a move only if it held another hub then.
+//! Suggests where release 0.1.0 may have moved a hub's backup. It recorded no moves, but its catalog snapshots name the
+//! locations of all hubs.
 
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 
-use super::{Histories, History};
-use crate::objects::{CatalogHub, CatalogSnapshot};
+use super::{Histories, History, Record};
+use crate::objects::CatalogSnapshot;
 use crate::{Bucket, Error};
 
+/// The owners' records that are derived and not in the store yet.
+fn unsaved(history: &mut History) -> impl Iterator<Item = &mut Record> {
+    let stored = history.stored;
+    history
+        .records
+        .iter_mut()
+        .filter(move |it| it.is_derived && it.number > stored && it.cause().names_owner())
+}
+
 impl Histories {
-    /// Adds the other locations to the records that have just been derived.
+    /// Adds the other locations of their clusters to the records that have just been derived.
     pub(super) async fn add_snapshot_locations(&mut self, bucket: &Bucket) -> Result<(), Error> {
-        let unsaved =
-            self.all.iter().flat_map(|it| it.records.iter().filter(|record| record.number > it.stored));
-        let clusters = BTreeSet::from_iter(unsaved.filter(|it| it.is_derived).map(|it| it.cluster.clone()));
+        let clusters =
+            BTreeSet::from_iter(self.all.iter_mut().flat_map(unsaved).map(|it| it.cluster.clone()));
         let reads: Vec<_> = clusters.iter().map(|it| bucket.recent_catalogs(it)).collect();
         for (cluster, snapshots) in clusters.iter().zip(try_join_all(reads).await?) {
-            for history in &mut self.all {
-                let (urls, stored) = (other_locations(history, &snapshots), history.stored);
-                let mut derived = history.records.iter_mut().filter(|it| it.is_derived && it.number > stored);
-                if let Some(last) = derived.rfind(|it| it.cluster == *cluster && it.cause().names_owner()) {
-                    last.former_locations = urls;
-                }
+            let urls = self.other_locations(&snapshots);
+            for record in self.all.iter_mut().flat_map(unsaved).filter(|it| it.cluster == *cluster) {
+                record.former_locations.clone_from(&urls);
             }
         }
         Ok(())
     }
-}
 
-/// A snapshot without the hub's name separates it from earlier and later hubs of that name.
-fn other_locations(history: &History, snapshots: &[CatalogSnapshot]) -> Vec<String> {
-    let entries = Vec::from_iter(snapshots.iter().map(|it| it.hubs.iter().find(|it| it.name == history.hub)));
-    let is_here = |it: &&CatalogHub| history.founding(&it.archive).is_some();
-    let runs = entries.split(Option::is_none).filter(|run| run.iter().flatten().any(is_here));
-    let (here, others): (Vec<&CatalogHub>, Vec<_>) = runs.flatten().flatten().copied().partition(is_here);
-    let mut urls = BTreeSet::from_iter(others.into_iter().map(|it| it.url.clone()));
-    urls.retain(|url| !url.is_empty() && here.iter().all(|it| it.url != *url));
-    Vec::from_iter(urls)
+    fn other_locations(&self, snapshots: &[CatalogSnapshot]) -> Vec<String> {
+        let hubs = || snapshots.iter().flat_map(|it| &it.hubs);
+        let defaults = snapshots.iter().filter_map(|it| it.default_backup.as_ref()).map(|it| &it.url);
+        let mut urls = BTreeSet::from_iter(hubs().map(|it| &it.url).chain(defaults));
+        for here in hubs().filter(|it| self.archives.contains_key(&it.archive)) {
+            urls.remove(&here.url);
+        }
+        urls.into_iter().filter(|it| !it.is_empty()).cloned().collect()
+    }
 }

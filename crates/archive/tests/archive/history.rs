@@ -58,24 +58,35 @@ fn released() -> Arc<MemoryStore> {
 }
 
 #[test]
-fn catalog_snapshots_name_the_other_locations_of_a_released_hub() {
-    // Each word is the hub's location in one snapshot. Its archive here is in `a`, and `-` is a catalog without it.
-    for (locations, expected) in [("a", ""), ("b a a c", "b c"), ("x - b a - y", "b"), ("x - y", "")] {
-        let store = MemoryStore::with(Objects::new());
-        describe(&store, "a1", 1, 10);
-        for (audit_number, url) in (1..).zip(locations.split(' ')) {
-            let (name, archive) = (if url == "-" { "bills" } else { "orders" }.into(), format!("{url}1"));
-            let hubs = vec![CatalogHub { name, url: url.into(), archive, origin: None }];
-            let snapshot = CatalogSnapshot { cluster: "a".into(), audit_number, hubs, ..Default::default() };
-            wait(store.bucket().put_catalog(&snapshot)).unwrap();
-        }
-        assert!(wait(load(&store, "a1").save(&store.bucket())).unwrap());
-        store.objects().retain(|path, _| !path.starts_with("catalogs/"));
-        let mut search = LocationSearch::new("a");
-        search.follow(&load(&store, "a1"));
-        let found = Vec::from_iter(std::iter::from_fn(|| search.next_url()));
-        assert_eq!(found.join(" "), expected, "{locations}");
+fn catalog_snapshots_suggest_the_other_locations_of_a_released_hub() {
+    let store = MemoryStore::with(Objects::new());
+    describe(&store, "a1", 1, 10);
+    let entries = [("a", "orders", "b"), ("a", "orders", "a"), ("a", "bills", "c"), ("x", "orders", "d")];
+    for (audit_number, (cluster, name, url)) in (1..).zip(entries) {
+        let hub = CatalogHub { name: name.into(), url: url.into(), archive: format!("{url}1"), origin: None };
+        let (cluster, hubs) = (cluster.into(), vec![hub]);
+        wait(store.bucket().put_catalog(&CatalogSnapshot {
+            cluster,
+            audit_number,
+            hubs,
+            ..Default::default()
+        }))
+        .unwrap();
     }
+    assert!(wait(load(&store, "a1").save(&store.bucket())).unwrap());
+    store.objects().retain(|path, _| !path.starts_with("catalogs/"));
+    let mut search = LocationSearch::new("a");
+    search.follow(&load(&store, "a1"));
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| search.next_url())), ["b", "c"]);
+}
+
+#[test]
+fn an_archive_is_replaced_by_the_next_owner_or_from_its_start_if_it_was_abandoned() {
+    let store = released();
+    assert!(append(&store, load(&store, "a1"), "c2", Cause::Abandoned, 50));
+    assert!(append(&store, load(&store, "a1"), "c1", Cause::Detached, 60));
+    let replaced = ["a1", "b1", "c1", "c2"].map(|id| load(&store, "a1").replaced_at(id));
+    assert_eq!(replaced, [Some(time(20)), Some(time(40)), None, Some(time(50))]);
 }
 
 #[test]

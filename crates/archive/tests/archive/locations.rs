@@ -4,6 +4,7 @@ use archive::history::{
     Cause, Decision, Departure, Histories, History, LocalCatalog, LocationSearch, OtherLocations, Record,
     incarnation,
 };
+use archive::objects::Claim;
 use engine::catalog::HubView;
 use engine::catalog::backup::{BackupConfig, Backups, Origin};
 use engine::catalog::recovery::{RecoveryJob, Trigger};
@@ -229,11 +230,26 @@ fn a_released_departure_ends_only_a_history_that_nobody_has_continued() {
 }
 
 #[test]
-fn a_cluster_does_not_follow_the_released_move_of_its_copy() {
-    let own =
-        history(&[Record { former_locations: vec!["b".into()], ..derived("x", Cause::Enabled, "a1", 1) }]);
-    for (cluster, expected) in [("x", None), ("y", Some("b"))] {
-        let mut search = OtherLocations::new(&hub(cluster, "a", "a1"), cluster, Some(&own));
-        assert_eq!(search.next_url().as_deref(), expected, "{cluster}");
+fn an_owner_reads_the_suggested_locations_only_after_a_takeover_by_this_release() {
+    let first = Record { former_locations: vec!["b".into()], ..derived("x", Cause::Enabled, "a1", 1) };
+    for (next, expected) in [
+        (derived("y", Cause::ClusterRestored, "a2", 9), None),
+        (record("y", Cause::TakenOver, "a2", 17, 9), Some("b")),
+    ] {
+        let mut search =
+            OtherLocations::new(&hub("y", "a", "a2"), "y", Some(&history(&[first.clone(), next])));
+        assert_eq!(search.next_url().as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_hub_continues_a_left_history_that_it_has_already_claimed() {
+    let first = record("x", Cause::Enabled, "a1", 1, 1);
+    let mut left = history(&[first.clone(), first.detached("b", time(2))]);
+    let owner = HubView { former_locations: vec!["b".into()], ..hub("x", "a", "a2") };
+    for (by, expected) in [(incarnation(&owner), true), ("rival".to_owned(), false)] {
+        left.claim = Some(Claim { by, at: time(3).into() });
+        let stored = histories(std::slice::from_ref(&left));
+        assert_eq!(LocationSearch::of_hub(&owner, "x").left_history(&stored).is_some(), expected);
     }
 }

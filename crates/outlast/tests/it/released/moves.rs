@@ -129,7 +129,7 @@ fn restores_from_two_locations_of_a_cluster_that_was_never_upgraded_leave_one_ow
     }
     (0..2).for_each(|_| nodes.start());
     let [east, west] = &nodes.servers[..] else { unreachable!() };
-    // No snapshot in this location shows the move of `stock`.
+    // This store names no other location.
     let plan = run(west, &format!("hub restore stock --from {STORE}-second --as stock --dry-run"));
     assert!(plan.to_string().contains("did not record moves"), "{plan}");
 
@@ -147,4 +147,12 @@ fn restores_from_two_locations_of_a_cluster_that_was_never_upgraded_leave_one_ow
     run(west, "hub thaw orders --yes --force");
     wait_until_superseded(east, "orders");
     start(west, "orders", "west");
+
+    // The third store names the second only as the location of another hub.
+    run(east, "hub thaw stock --yes");
+    write_and_back_up(east, "stock", "east");
+    run(west, &format!("hub restore stock --from {STORE}-third --as stock --yes"));
+    refused(west, "hub thaw stock --yes", &format!("has backed it up to {STORE}-second"));
+    run(west, "hub thaw stock --yes --force");
+    wait_until_superseded(east, "stock");
 }
