@@ -31,8 +31,10 @@ impl BackupService {
             let (now, history) = (self.now(), self.history(selector).await?);
             let (opened, mut archives, mut budget) = (history.archives(), Vec::new(), READ_BUDGET);
             for some in opened.chunks(CONCURRENT_ARCHIVES) {
-                let loads: Vec<_> =
-                    some.iter().map(|it| Box::pin(Survey::load(&it.0, presence_only))).collect();
+                let loads: Vec<_> = some
+                    .iter()
+                    .map(|it| Box::pin(Survey::load(&it.0, history.replaced_at(&it.0.id), presence_only)))
+                    .collect();
                 let mut reports = Vec::new();
                 for (mut survey, (_, descriptor)) in join_all(loads).await.into_iter().zip(some) {
                     if let Ok(survey) = &mut survey {
@@ -53,16 +55,21 @@ struct Survey {
     timeline: Timeline,
     verified: Option<Verification>,
     caveats: Caveats,
+    replaced: Option<Timestamp>,
     /// The number and the size of its objects; `None` if they will not be read.
     to_read: Option<(usize, u64)>,
 }
 
 impl Survey {
-    async fn load(archive: &Archive, presence_only: bool) -> Result<Self, Error> {
+    async fn load(
+        archive: &Archive,
+        replaced: Option<Timestamp>,
+        presence_only: bool,
+    ) -> Result<Self, Error> {
         let (mut timeline, verified) = try_join(Timeline::load(archive), archive.verification()).await?;
         let (_, caveats) = try_join(timeline.ranges(), Caveats::load(archive)).await?;
         let to_read = if presence_only { None } else { timeline.size().await? };
-        Ok(Self { timeline, verified, caveats, to_read })
+        Ok(Self { timeline, verified, caveats, replaced, to_read })
     }
 
     fn reserve(&mut self, budget: &mut (usize, u64)) {
@@ -73,7 +80,7 @@ impl Survey {
 
     /// Fills in the ranges, and returns some damage if there is any.
     async fn finish(self, listed: &mut BackupArchive, now: Timestamp) -> Result<Option<Error>, Error> {
-        let Self { mut timeline, verified, caveats, to_read } = self;
+        let Self { mut timeline, verified, caveats, replaced, to_read } = self;
         let contents = to_read.is_some()
             && tokio::time::timeout(READ_WAIT, timeline.read_all()).await.ok().transpose()?.is_some();
         let from = timeline.checked_from().await?.map(show_time);
@@ -82,6 +89,12 @@ impl Survey {
         listed.ranges = ranges.iter().map(|it| range(it.from, it.to)).collect();
         listed.gaps = ranges.windows(2).map(|pair| range(pair[0].to, pair[1].from)).collect();
         (listed.unverified_restarts, listed.warnings) = (caveats.restarts(), caveats.warnings());
+        if let Some(at) = replaced.filter(|at| ranges.last().is_some_and(|it| it.to > *at)) {
+            let (at, id) = (show_time(at), &listed.archive);
+            listed.warnings.push(format!(
+                "Since {at}, this archive holds a replaced copy of the hub. To restore those times, pass --archive {id}."
+            ));
+        }
         listed.checked =
             Some(ArchiveCheck { at: show_time(now), from, contents, verification: verification(verified) });
         Ok(damage)

@@ -104,7 +104,7 @@ impl HubHistory {
         archive: &str,
         current: Option<&str>,
     ) -> Result<(), OperationError> {
-        let Histories { all, unreadable, .. } = &mut self.histories;
+        let Histories { all, archives, unreadable } = &mut self.histories;
         let is_ours = |it: &History| it.involves(cluster) || it.founding(archive).is_some();
         if let Some(only) = &self.only {
             all.retain(|it| it.founding(only).is_some());
@@ -115,7 +115,10 @@ impl HubHistory {
             let show = |it: &Record| {
                 format!("{} (cluster {}, started {})", it.archive, it.cluster, show_time(it.time()))
             };
-            let choices = Vec::from_iter(all.iter().flat_map(History::archives).map(show)).join(", ");
+            // A takeover records its archive here even if it backs up elsewhere.
+            let stored =
+                all.iter().flat_map(History::archives).filter(|it| archives.contains_key(&it.archive));
+            let choices = Vec::from_iter(stored.map(show)).join(", ");
             return Err(OperationError::RestoreRefused(format!(
                 "several clusters back up a hub {:?} to {}; pass --archive with one of {choices}",
                 all[0].hub, self.url
@@ -161,16 +164,25 @@ impl HubHistory {
 
     /// The archive that the hub was writing at a time, or wrote last.
     fn live_at(&self, at: Option<Timestamp>) -> Option<&String> {
-        let all = &self.histories.all;
         self.only.as_ref().or(match at {
-            Some(at) => all.iter().rev().find_map(|it| it.at(at)).map(|it| &it.archive),
-            None => self.newest.as_ref().or(all.last().map(|it| &it.head().archive)),
+            Some(at) => self.head_at(at).map(|it| &it.archive),
+            None => self.newest.as_ref().or(self.histories.all.last().map(|it| &it.head().archive)),
         })
+    }
+
+    fn head_at(&self, at: Timestamp) -> Option<&Record> {
+        self.histories.all.iter().rev().find_map(|it| it.at(at))
+    }
+
+    /// The time from which only its id selects an archive; see [`History::replaced_at`].
+    pub(in crate::backup) fn replaced_at(&self, archive: &str) -> Option<Timestamp> {
+        self.histories.of_archive(archive).filter(|_| self.only.is_none())?.replaced_at(archive)
     }
 
     /// The cut at a time, from the archive that was live then, or else from any that covers the time.
     ///
-    /// An older archive never stands in for the newest cut, nor for a damaged one.
+    /// An older archive never stands in for the newest cut, nor for a damaged one. It stands in for its successor only
+    /// before that has its first restore point.
     pub fn point(&self, at: Option<Timestamp>) -> BoxFuture<'_, Result<RestorePoint, Error>> {
         Box::pin(async move {
             let (archives, live) = (self.archives(), self.live_at(at));
@@ -189,13 +201,22 @@ impl HubHistory {
                 return Err(Error::NoRestorePoint(format!("{} holds no {what} of it", self.url)));
             }
             let reads: Vec<_> = archives.iter().map(|it| intact_ranges(&it.0)).collect();
-            let ranges = try_join_all(reads).await?;
-            let covering =
-                ranges.iter().position(|of| of.iter().any(|it| Some(it.from) <= at && at <= Some(it.to)));
-            match covering {
-                Some(index) => self.point_in(&archives[index], at).await,
-                None => Err(Error::NoRestorePoint(self.explain(at, &ranges.concat()))),
+            let mut listed = Vec::from_iter(archives.iter().zip(try_join_all(reads).await?));
+            let mut own = listed.iter().filter(|it| Some(&it.0.0.id) == live).flat_map(|it| &it.1);
+            let has_begun = own.any(|it| Some(it.from) <= at)
+                || at.and_then(|at| self.head_at(at)).is_some_and(|it| it.cause().is_end());
+            let covers =
+                |ranges: &[RestoreRange]| ranges.iter().any(|it| Some(it.from) <= at && at <= Some(it.to));
+            let is_stale = |id: &String| has_begun && self.replaced_at(id).is_some_and(|it| Some(it) <= at);
+            let stale = listed.iter().find(|it| is_stale(&it.0.0.id) && covers(&it.1)).map(|it| {
+                format!("; a replaced copy of the hub has that time, and --archive {} selects it", it.0.0.id)
+            });
+            listed.retain(|it| !is_stale(&it.0.0.id));
+            if let Some((opened, _)) = listed.iter().find(|it| covers(&it.1)) {
+                return self.point_in(opened, at).await;
             }
+            let ranges = Vec::from_iter(listed.into_iter().flat_map(|it| it.1));
+            Err(Error::NoRestorePoint(self.explain(at, &ranges) + &stale.unwrap_or_default()))
         })
     }
 
@@ -213,9 +234,12 @@ impl HubHistory {
     fn explain(&self, at: Option<Timestamp>, ranges: &[RestoreRange]) -> String {
         let before = ranges.iter().map(|it| it.to).filter(|to| at.is_none_or(|at| *to < at)).max();
         let after = ranges.iter().map(|it| it.from).filter(|from| at.is_some_and(|at| at < *from)).min();
-        let moved_to = self.histories.all.last().map(|it| &it.head().moved_to).filter(|it| !it.is_empty());
-        if let Some(url) = moved_to.filter(|_| after.is_none()) {
-            let last = before.map(|it| format!("its latest restore point here is {}, and ", show_time(it)));
+        let heads = [at.and_then(|at| self.head_at(at)), self.histories.all.last().map(History::head)];
+        let mut targets = heads.into_iter().take(if after.is_none() { 2 } else { 1 }).flatten();
+        if let Some(Record { moved_to: url, .. }) = targets.find(|it| !it.moved_to.is_empty()) {
+            let last = before
+                .filter(|_| after.is_none())
+                .map(|it| format!("its latest restore point here is {}, and ", show_time(it)));
             return format!(
                 "{}its backup has moved; pass --from {}",
                 last.unwrap_or_default(),

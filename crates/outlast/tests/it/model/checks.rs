@@ -164,17 +164,18 @@ impl World {
         json!({"at": at.to_string(), "archive": (!self.history.of(archive).live.contains(at)).then_some(archive)})
     }
 
-    /// Any listed time restores. Where ranges overlap, the archive's id selects the other branch.
+    /// Any listed time restores. Where ranges overlap, or after its branch was replaced, the archive's id selects the other branch.
     fn check_point(&self, point: &Point, live: &Ids) {
         let at = point.at.to_string();
         let is_shadowed =
             self.history.branches.iter().any(|it| it.archive != point.archive && it.live.contains(&point.at));
         let is_fork = self.history.forks.iter().any(|it| it.archive == point.archive);
         // A later branch may have been live already, and no other archive stands in for a damaged one.
-        let mut later = self.history.branches.iter().skip_while(|it| it.archive != point.archive).skip(1);
+        let later = || self.history.branches.iter().skip_while(|it| it.archive != point.archive).skip(1);
         let may_be_damaged =
-            point.at >= self.history.of(&point.archive).live.end && later.any(|it| it.is_disturbed);
+            point.at >= self.history.of(&point.archive).live.end && later().any(|it| it.is_disturbed);
         if is_shadowed
+            || later().any(|it| it.live.start <= point.at)
             || is_fork
             || may_be_damaged
             || self.check_source(&json!({"at": at}), live) != point.archive
