@@ -97,10 +97,8 @@ fn check_confirmed(plan: &Thaw, query: &ThawQuery) -> Result<(), Problem> {
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
     }
     if let Some(blocker) = plan.blocker.as_ref().filter(|_| !query.force) {
-        return Err(Problem::new(
-            &codes::SOURCE_MAY_RUN,
-            format!("cannot take over {name:?}: {}", blocker.why),
-        ));
+        let detail = format!("cannot take over {name:?}: {}", blocker.why);
+        return Err(Problem::new(&codes::SOURCE_MAY_RUN, detail).with_next(blocker.next));
     }
     if plan.under_replicated > 0 && !query.accept_single_copy {
         let detail = format!(

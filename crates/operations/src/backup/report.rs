@@ -111,7 +111,12 @@ impl BackupService {
             let problem = match problem {
                 None => self.name_warning(&view.name).await,
                 Some((code, _)) if *code == codes::HUB_SUPERSEDED => {
-                    Some(warning(code, self.locate_owner(view).await))
+                    let next = format!(
+                        "Send clients and workers to that cluster. If it is gone, take the hub back with \
+                         `outlast hub restore {} --replace`.",
+                        view.name
+                    );
+                    Some(Warning { next, ..warning(code, self.locate_owner(view).await) })
                 }
                 Some((code, detail)) => Some(warning(code, name_hub(&detail, &view.name))),
             };

@@ -20,11 +20,17 @@ const SILENT_INTERVALS: u32 = CHECK_INTERVALS + 3;
 /// How long a thaw waits for the store before it asks the operator to decide.
 const STORE_WAIT: Duration = Duration::from_secs(20);
 
+const RESTORE_AGAIN: &str = "Stop the source, run that command, and thaw again. To give up its later writes, run `outlast hub thaw HUB --force`.";
+const STOP_AND_FORCE: &str = "Stop that cluster, and run `outlast hub thaw HUB --force`. This hub lacks the writes that it has not backed up.";
+const WAIT_FOR_STORE: &str = "Thaw again once the store responds. If the source cannot run, `outlast hub thaw HUB --force` proceeds without the store.";
+
 /// Why a takeover needs more than the operator's attestation.
 #[derive(Debug, Clone)]
 pub struct Blocker {
     /// What was observed.
     pub why: String,
+    /// What the operator can do.
+    pub next: &'static str,
     /// Set if waiting this long suffices, unless the source uploads again.
     pub ends_in: Option<Duration>,
     /// The owner's archive; `None` if the history cannot be read.
@@ -71,7 +77,8 @@ impl BackupService {
             Ok(found) => return found,
         };
         let why = format!("its source cannot be checked or fenced: {cause}");
-        Ok(SourceCheck { blocker: Some(Blocker { why, ends_in: None, head: None }), warnings: Vec::new() })
+        let blocker = Blocker { why, next: WAIT_FOR_STORE, ends_in: None, head: None };
+        Ok(SourceCheck { blocker: Some(blocker), warnings: Vec::new() })
     }
 
     async fn find_blocker(&self, view: &HubView, origin: &Origin) -> Result<SourceCheck, OperationError> {
@@ -111,32 +118,31 @@ impl BackupService {
             && !archive::mutants::active("takeover-ignores-uploads");
         let silence = self.node.config().backup.interval * SILENT_INTERVALS;
         let (left, mut ends_in) = (silence.saturating_sub(self.now().since(last.min(view.created))), None);
-        let why = if let Some(why) = continuation(&view.name, head, survey.later(&catalog)) {
-            why
+        let source = format!("its source, cluster {cluster},");
+        let (why, next) = if let Some(why) = continuation(&view.name, head, survey.later(&catalog)) {
+            (why, RESTORE_AGAIN)
         } else if let Some(claim) = history.claim.as_ref().filter(|it| it.by != me) {
-            format!("another cluster began to take it over at {}", show_time(claim.at.into()))
+            (
+                format!("another cluster began to take it over at {}", show_time(claim.at.into())),
+                STOP_AND_FORCE,
+            )
         } else if head.cause() == Cause::Detached {
-            format!(
-                "its source, cluster {cluster}, has disabled its backup, so the store cannot show whether it runs"
+            (
+                format!("{source} has disabled its backup, so the store cannot show whether it runs"),
+                STOP_AND_FORCE,
             )
         } else if head.archive != taken || has_uploaded {
-            format!(
-                "its source, cluster {cluster}, has uploaded to archive {} since the restore",
-                head.archive
-            )
+            let why = format!("{source} has uploaded to archive {} since the restore", head.archive);
+            (why, codes::SOURCE_MAY_RUN.next)
         } else if origin.is_cluster_restore() || head.cause() == Cause::Deleted || left.is_zero() {
             return Ok(SourceCheck { blocker: None, warnings });
         } else {
             // Nobody has declared that cluster lost, and the operator may have wanted a copy.
             ends_in = Some(left);
-            format!(
-                "its source, cluster {cluster}, was running at {}, less than {silence:?} ago",
-                show_time(last)
-            )
+            let why = format!("{source} was running at {}, less than {silence:?} ago", show_time(last));
+            (why, codes::SOURCE_MAY_RUN.next)
         };
-        Ok(SourceCheck {
-            blocker: Some(Blocker { why, ends_in, head: Some(head.archive.clone()) }),
-            warnings,
-        })
+        let head = Some(head.archive.clone());
+        Ok(SourceCheck { blocker: Some(Blocker { why, next, ends_in, head }), warnings })
     }
 }

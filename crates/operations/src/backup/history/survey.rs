@@ -26,6 +26,8 @@ pub(super) struct Sighting {
     /// Without those of other hubs of the name.
     records: Vec<Record>,
     pub(super) last: Record,
+    /// The newest of their archives that is stored there. A takeover may back up elsewhere, or not at all.
+    stored: String,
     /// When the hub last uploaded there.
     pub(super) uploaded: Timestamp,
 }
@@ -33,7 +35,7 @@ pub(super) struct Sighting {
 impl Sighting {
     /// The options with which a restore reads its newest archive, even if other clusters use the name there.
     pub(super) fn source(&self) -> String {
-        format!("--from {} --archive {}", shell_word(&self.url), shell_word(&self.last.archive))
+        format!("--from {} --archive {}", shell_word(&self.url), shell_word(&self.stored))
     }
 
     fn is_local(&self, catalog: &LocalCatalog) -> bool {
@@ -84,7 +86,7 @@ impl Survey {
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         self.unread.iter().map(|(url, why)| {
             format!(
-                "It is unknown whether the source has later writes in {url}, which it has used too: {why}"
+                "It is unknown whether the source has later writes in {url}, which it may have used too: {why}"
             )
         })
     }
@@ -131,7 +133,7 @@ impl ObjectStores {
             survey.sightings.push(sighting(
                 &search,
                 url,
-                other,
+                (histories, other),
                 &[(other.head().archive.clone(), at)].into(),
             ));
         }
@@ -166,7 +168,7 @@ impl ObjectStores {
                     Some((Ok((histories, uploads)), url)) => {
                         survey.unread.remove(&url);
                         for history in search.find(&url, &histories) {
-                            survey.sightings.push(sighting(search, &url, history, &uploads));
+                            survey.sightings.push(sighting(search, &url, (&histories, history), &uploads));
                             search.follow(history);
                         }
                     }
@@ -196,11 +198,13 @@ impl ObjectStores {
 fn sighting(
     search: &LocationSearch,
     url: &str,
-    history: &History,
+    (histories, history): (&Histories, &History),
     uploads: &BTreeMap<String, Timestamp>,
 ) -> Sighting {
     let records = Vec::from_iter(search.records(history).into_iter().cloned());
     let last = records.last().unwrap_or_else(|| history.head()).clone();
     let uploaded = last_start(records.iter()).max(uploads.get(&last.archive).copied().unwrap_or_default());
-    Sighting { url: url.to_owned(), history: history.clone(), records, last, uploaded }
+    let stored = records.iter().rfind(|it| histories.archives.contains_key(&it.archive)).unwrap_or(&last);
+    let stored = stored.archive.clone();
+    Sighting { url: url.to_owned(), history: history.clone(), records, last, stored, uploaded }
 }

@@ -154,7 +154,7 @@ impl SourceCluster {
 
 async fn choose(bucket: &Bucket, url: &str, mut clusters: Vec<String>) -> Result<String, OperationError> {
     if clusters.len() < 2 {
-        let none = format!("{url} holds no backup of that cluster; check the URL and its prefix");
+        let none = format!("{url} holds no backup of the cluster to restore; check the URL and its prefix");
         return clusters.pop().ok_or_else(|| Error::NoRestorePoint(none).into());
     }
     let (mut choices, mut running) = (Vec::new(), Vec::new());

@@ -337,3 +337,65 @@ fn a_takeover_of_an_older_history_stops_the_owner_of_a_second_one_in_that_locati
     run(&north, "hub thaw orders --yes --force");
     assert_frozen(&west);
 }
+
+#[test]
+fn a_time_after_a_takeover_never_resolves_to_the_former_owners_archive() {
+    let BackedUp { server: east, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
+    let (stale, west) = (own_archive(&east), Server::start_with(&scratch.join("west"), FREQUENT));
+    take_over(&west, &format!("--from {first} --as orders"), "west1");
+    assert_frozen(&east);
+    move_backup(&west, &second);
+    start(&west, "orders", "west2");
+    let at = create(&west, "orders");
+    let time = |text: &str| text.parse::<jiff::Timestamp>().unwrap();
+    east.poll_json(&words("backup list orders"), |list| {
+        let archive = list["archives"].as_array().into_iter().flatten().find(|it| it["archive"] == stale);
+        archive.is_some_and(|it| {
+            time(it["ranges"][0]["to"].as_str().unwrap()) > time(&at)
+                && it["warnings"].to_string().contains(&format!("pass --archive {stale}"))
+        })
+    });
+
+    let restore = format!("hub restore orders --at {at} --no-preview --yes");
+    let output = refused(&east, &format!("{restore} --as copy"), &format!("pass --from {second}"));
+    assert!(output.contains(&format!("--archive {stale}")), "{output}");
+    run(&east, &format!("{restore} --as owners --from {second}"));
+    assert_eq!(instances(&east, "owners"), ["first", "west1", "west2"]);
+    run(&east, &format!("{restore} --as stale --archive {stale}"));
+    assert_eq!(instances(&east, "stale"), ["first"]);
+}
+
+#[test]
+fn the_remedies_of_a_thaw_lead_to_an_owner_without_a_backup() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
+    let [west, north] = ["west", "north"].map(|name| Server::start_with(&scratch.join(name), FREQUENT));
+    run(&north, &format!("cluster restore --from {first} --yes"));
+    move_backup(&server, &second);
+    let archive = own_archive(&server);
+    server.kill();
+    run(&west, &format!("cluster restore --from {second} --yes"));
+    run(&west, "backup disable orders --yes");
+    run(&west, "hub thaw orders --yes");
+
+    let remedy = format!("hub restore orders --from {second} --archive {archive} --replace");
+    refused(&north, "hub thaw orders --yes", &remedy);
+    run(&north, &format!("{remedy} --yes"));
+    refused(&north, "hub thaw orders --yes", "Stop that cluster, and run `outlast hub thaw orders --force`");
+    run(&north, "hub thaw orders --yes --force");
+    start(&north, "orders", "taken");
+}
+
+#[test]
+fn a_source_that_has_uploaded_after_a_cluster_restore_must_fall_silent_again() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let new = Server::start_with(&scratch.join("new"), &[("OUTLAST_BACKUP__INTERVAL", "1m")]);
+    run(&new, &format!("cluster restore --from {} --yes", file_url(&store)));
+    start(&server, "orders", "later");
+    create(&server, "orders");
+    server.kill();
+    run(&new, "hub restore orders --replace --no-preview --yes");
+    let plan = run(&new, "hub thaw orders --dry-run");
+    assert!(plan["blocker"].to_string().contains("was running at"), "{plan}");
+}
