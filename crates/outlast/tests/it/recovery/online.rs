@@ -35,12 +35,12 @@ pub(crate) fn run(server: &Server, command: &str) -> Value {
 
 /// Repeats a command until its output has `text`, since nodes notice a failure at different times.
 #[track_caller]
-pub(crate) fn says(server: &Server, command: &str, text: &str) {
+pub(crate) fn says(server: &Server, command: &str, text: &str) -> String {
     until(|| {
         let mut program = server.outlast(&words(command));
         let (_, output) = (program.ended(), program.so_far());
-        if output.contains(text) { Ok(()) } else { Err(format!("`{command}` lacks {text}: {output}")) }
-    });
+        if output.contains(text) { Ok(output) } else { Err(format!("`{command}` lacks {text}: {output}")) }
+    })
 }
 
 pub(super) fn items(list: &Value) -> &[Value] {
@@ -158,8 +158,9 @@ fn from_a_lagging_survivor(cluster: &mut Cluster) {
 
 /// Returns the plan's hash.
 fn plan_and_refuse_bad_input(server: &Server, node: usize) -> String {
-    says(server, "partition recover orders 0 --dry-run", "data loss is possible");
-    let plan = run(server, "partition recover orders 0 --dry-run")["plan"].as_str().unwrap().to_owned();
+    // A plan is refused while the survivor opens its replicas.
+    let shown = says(server, "partition recover orders 0 --dry-run", "data loss is possible");
+    let plan = shown.split_once("Plan ").unwrap().1.split_once(':').unwrap().0.to_owned();
     says(server, "partition recover orders 0", "--yes");
     says(server, "partition recover orders 0 1 --yes", "orders/1 has a quorum");
     says(server, &format!("partition recover orders 0 --dead n{} --yes", node + 1), "is running or unknown");
