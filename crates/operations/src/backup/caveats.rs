@@ -12,13 +12,15 @@ use futures_util::future::try_join;
 pub(super) struct Caveats {
     pub(super) restarts: Vec<Restart>,
     skews: Vec<Skew>,
+    /// When another archive replaced this one, if the points are later. The hub's history tells that.
+    pub(super) replaced: Option<Timestamp>,
 }
 
 impl Caveats {
     /// Call it after reading the restore points.
     pub(super) async fn load(archive: &Archive) -> Result<Self, Error> {
         let (restarts, skews) = try_join(restarts::load(archive), skews::load(archive)).await?;
-        Ok(Self { restarts, skews })
+        Ok(Self { restarts, skews, replaced: None })
     }
 
     /// Those of the restore point at a time. The latest one may also hold later entries.
@@ -33,7 +35,14 @@ impl Caveats {
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        self.restart_warning().into_iter().chain(self.clock_warnings()).collect()
+        let replaced = self.replaced.map(|at| {
+            format!(
+                "Since {}, this archive holds a replaced copy of the hub, which lacks its successor's writes. Where the \
+                 successor has begun its backup, only --archive selects this one.",
+                show_time(at)
+            )
+        });
+        self.restart_warning().into_iter().chain(self.clock_warnings()).chain(replaced).collect()
     }
 
     pub(super) fn clock_warnings(&self) -> Vec<String> {

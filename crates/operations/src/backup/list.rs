@@ -80,7 +80,7 @@ impl Survey {
 
     /// Fills in the ranges, and returns some damage if there is any.
     async fn finish(self, listed: &mut BackupArchive, now: Timestamp) -> Result<Option<Error>, Error> {
-        let Self { mut timeline, verified, caveats, replaced, to_read } = self;
+        let Self { mut timeline, verified, mut caveats, replaced, to_read } = self;
         let contents = to_read.is_some()
             && tokio::time::timeout(READ_WAIT, timeline.read_all()).await.ok().transpose()?.is_some();
         let from = timeline.checked_from().await?.map(show_time);
@@ -88,13 +88,8 @@ impl Survey {
         let range = |from, to| TimeRange { from: show_time(from), to: show_time(to) };
         listed.ranges = ranges.iter().map(|it| range(it.from, it.to)).collect();
         listed.gaps = ranges.windows(2).map(|pair| range(pair[0].to, pair[1].from)).collect();
+        caveats.replaced = replaced.filter(|at| ranges.last().is_some_and(|it| it.to > *at));
         (listed.unverified_restarts, listed.warnings) = (caveats.restarts(), caveats.warnings());
-        if let Some(at) = replaced.filter(|at| ranges.last().is_some_and(|it| it.to > *at)) {
-            let (at, id) = (show_time(at), &listed.archive);
-            listed.warnings.push(format!(
-                "Since {at}, this archive holds a replaced copy of the hub. To restore those times, pass --archive {id}."
-            ));
-        }
         listed.checked =
             Some(ArchiveCheck { at: show_time(now), from, contents, verification: verification(verified) });
         Ok(damage)

@@ -207,16 +207,21 @@ impl HubHistory {
                 || at.and_then(|at| self.head_at(at)).is_some_and(|it| it.cause().is_end());
             let covers =
                 |ranges: &[RestoreRange]| ranges.iter().any(|it| Some(it.from) <= at && at <= Some(it.to));
-            let is_stale = |id: &String| has_begun && self.replaced_at(id).is_some_and(|it| Some(it) <= at);
-            let stale = listed.iter().find(|it| is_stale(&it.0.0.id) && covers(&it.1)).map(|it| {
-                format!("; a replaced copy of the hub has that time, and --archive {} selects it", it.0.0.id)
-            });
-            listed.retain(|it| !is_stale(&it.0.0.id));
+            let mut hint = String::new();
+            for ((Archive { id, .. }, _), ranges) in &mut listed {
+                let Some(end) = self.replaced_at(id).filter(|_| has_begun) else { continue };
+                if Some(end) < at && covers(ranges) {
+                    hint =
+                        format!("; a replaced copy of the hub has that time, and --archive {id} selects it");
+                }
+                ranges.retain(|it| it.from <= end);
+                ranges.iter_mut().for_each(|it| it.to = it.to.min(end));
+            }
             if let Some((opened, _)) = listed.iter().find(|it| covers(&it.1)) {
                 return self.point_in(opened, at).await;
             }
             let ranges = Vec::from_iter(listed.into_iter().flat_map(|it| it.1));
-            Err(Error::NoRestorePoint(self.explain(at, &ranges) + &stale.unwrap_or_default()))
+            Err(Error::NoRestorePoint(self.explain(at, &ranges) + &hint))
         })
     }
 
@@ -227,7 +232,8 @@ impl HubHistory {
     ) -> Result<RestorePoint, Error> {
         let (archive, descriptor) = opened.clone();
         let cut = Timeline::load(&archive).await?.cut(at).await?;
-        let caveats = Caveats::load(&archive).await?.at(cut.at, at.is_none());
+        let mut caveats = Caveats::load(&archive).await?.at(cut.at, at.is_none());
+        caveats.replaced = self.replaced_at(&archive.id).filter(|it| Some(*it) < at);
         Ok(RestorePoint { url: self.url.clone(), archive, descriptor, cut, caveats })
     }
 

@@ -353,7 +353,7 @@ fn a_time_after_a_takeover_never_resolves_to_the_former_owners_archive() {
         let archive = list["archives"].as_array().into_iter().flatten().find(|it| it["archive"] == stale);
         archive.is_some_and(|it| {
             time(it["ranges"][0]["to"].as_str().unwrap()) > time(&at)
-                && it["warnings"].to_string().contains(&format!("pass --archive {stale}"))
+                && it["warnings"].to_string().contains("replaced copy")
         })
     });
 
@@ -398,4 +398,23 @@ fn a_source_that_has_uploaded_after_a_cluster_restore_must_fall_silent_again() {
     run(&new, "hub restore orders --replace --no-preview --yes");
     let plan = run(&new, "hub thaw orders --dry-run");
     assert!(plan["blocker"].to_string().contains("was running at"), "{plan}");
+}
+
+#[test]
+fn a_former_owners_archive_stands_in_with_a_warning_until_its_successor_has_a_restore_point() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let east = start_on(&bucket, &scratch, "east", &[]);
+    back_up(&east, 1, "s3://first");
+    let west = start_on(&bucket, &scratch, "west", &[]);
+    run(&west, "cluster restore --from s3://first --yes");
+    bucket.deny("west", &["put ", "/snapshots/"]);
+    run(&west, "hub thaw orders --yes --force");
+    start(&west, "orders", "unarchived");
+    assert_frozen(&east);
+
+    let list = east.poll_json(&words("backup list orders"), |it| it.to_string().contains("replaced copy"));
+    let at =
+        list["archives"].as_array().unwrap().iter().find_map(|it| it["ranges"][0]["to"].as_str()).unwrap();
+    let plan = run(&east, &format!("hub restore orders --at {at} --as copy --no-preview --dry-run"));
+    assert!(plan.to_string().contains("lacks its successor's writes"), "{plan}");
 }
