@@ -56,6 +56,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         println!("missing: {tool:?}. Its tests will {effect}; {}", tool.remedy());
     }
     let total = run_sections(&chosen, is_ci)?;
+    total.reasons.iter().flat_map(|reason| &reason.panic).for_each(|line| println!("{line}"));
     total.skipped.iter().for_each(|test| println!("skipped: {test}"));
     total.failures.iter().for_each(|failure| println!("failed: {failure}"));
     println!("{} passed, {} failed, {} skipped", total.passed, total.failed(), total.skipped.len());

@@ -14,6 +14,7 @@ use crate::process::Program;
 /// How many lines of a failed test's output the summary repeats.
 const FIRST_LINES: usize = 10;
 const LAST_LINES: usize = 30;
+const PANIC_LINES: usize = 6;
 
 /// What passed, and what did not.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub(super) struct Tally {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Reason {
     lines: VecDeque<String>,
+    /// The start of its first panic, which the logs of its servers may otherwise bury.
+    pub(super) panic: Vec<String>,
     is_cut: bool,
     is_complete: bool,
 }
@@ -43,6 +46,9 @@ impl Reason {
         self.is_complete |= line == "failures:" || line.starts_with("Failed!");
         if self.is_complete || line.is_empty() {
             return;
+        }
+        if self.panic.len() < PANIC_LINES && (!self.panic.is_empty() || line.contains(" panicked at ")) {
+            self.panic.push(format!("{line:.600}"));
         }
         self.lines.push_back(format!("{line:.300}"));
         if self.lines.len() > FIRST_LINES + LAST_LINES {
@@ -200,6 +206,13 @@ mod tests {
         let cut =
             format!("---- b stdout ----\n{}\n…\n{}\n", numbers[..9].join("\n"), numbers[70..].join("\n"));
         assert_eq!(shown, ["---- a stdout ----\nwhy\n", cut.as_str()]);
+    }
+
+    #[test]
+    fn a_panic_is_kept_although_output_surrounds_it() {
+        let (mut reason, panic) = (Reason::default(), "thread 'a' panicked at a.rs:1:1:");
+        [&["log"; 50][..], &[panic, "why"], &["log"; 50]].concat().iter().for_each(|line| reason.push(line));
+        assert_eq!(reason.panic, [panic, "why", "log", "log", "log", "log"]);
     }
 
     #[test]
