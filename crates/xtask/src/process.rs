@@ -1,6 +1,6 @@
 //! Runs child processes. A process that exceeds its time limit is killed together with its children.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::{BufRead, BufReader, Write as _};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -26,8 +26,19 @@ pub(crate) fn program(program: impl AsRef<OsStr>) -> Program {
 
 /// Prepares the same cargo that runs us.
 pub(crate) fn cargo(arguments: &[&str]) -> Program {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut prepared = program(cargo);
+    cargo_in(program(cargo_path()), arguments)
+}
+
+/// Like [`cargo`], at the lowest priority.
+pub(crate) fn idle_cargo(arguments: &[&str]) -> Program {
+    cargo_in(program("nice").args(&["-n", "19"]).args(&[cargo_path()]), arguments)
+}
+
+fn cargo_path() -> OsString {
+    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
+fn cargo_in(mut prepared: Program, arguments: &[&str]) -> Program {
     prepared.shown = "cargo".to_owned();
     // Cargo sets these for xtask itself. Passing them on would rerun the build scripts that watch them, and rebuild
     // their dependents, on each switch between `cargo` and `cargo xtask`.

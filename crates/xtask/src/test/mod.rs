@@ -100,6 +100,9 @@ fn run_sections(chosen: &[&Section], is_ci: bool) -> Result<Tally> {
         println!("=== build: the server, the simulator and the tests");
         build::tests(profile).context("the build failed, so no test was run")?;
         rows.push(row("build", began));
+        if chosen.iter().any(|section| section.tools.contains(&Tool::Clippy)) {
+            sections::begin_clippy();
+        }
     }
     let mut simulation =
         chosen.iter().any(|section| matches!(section.run, Run::Simulation)).then(simulation::begin);

@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::tally::Tally;
 use super::tools::Tool::{self, *};
 use super::{LIMIT, alerts, blackbox, build, deploy, dotnet, javascript, namespaces, peers, python};
-use crate::process::{Program, cargo, program};
+use crate::process::{Program, cargo, idle_cargo, program};
 use crate::tidy;
 
 pub(super) struct Section {
@@ -41,7 +41,6 @@ pub(super) const BASIC: &[Section] = &[
 pub(super) const EXTENDED: &[Section] = &[
     section("tidy", "source rules", &[], Run::Lint(tidy_rules)),
     section("format", "rustfmt", &[Rustfmt], Run::Lint(format)),
-    section("clippy", "Clippy, with warnings denied", &[Clippy], Run::Lint(clippy)),
     section("python", "ruff and mypy", &[Python], Run::Lint(python::lint)),
     section("javascript", "eslint and tsc", &[Python], Run::Lint(javascript::lint)),
     section("alerts", "the Prometheus alert rules", &[Promtool], Run::Lint(alerts::run)),
@@ -67,6 +66,7 @@ pub(super) const EXTENDED: &[Section] = &[
         &[Python, Namespaces, Faketime, Strace],
         Run::Test(namespaces::run),
     ),
+    section("clippy", "Clippy, with warnings denied", &[Clippy], Run::Lint(clippy)),
     section("simulation", "all seeds, past failures and every seeded bug", &[], Run::Simulation),
 ];
 
@@ -92,12 +92,26 @@ fn format(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
+/// `--all-targets` leaves out the black-box tests.
+const CLIPPY_TARGETS: [&str; 2] = ["--all-targets", "--test=it"];
+
+fn clippy_arguments(targets: &str) -> [&str; 7] {
+    ["clippy", "--workspace", "--keep-going", targets, "--", "-D", "warnings"]
+}
+
+/// Runs Clippy while other sections leave the CPU idle. Its section then reports the results that Cargo has cached.
+pub(super) fn begin_clippy() {
+    std::thread::spawn(|| {
+        for targets in CLIPPY_TARGETS {
+            drop(idle_cargo(&clippy_arguments(targets)).lines(2 * LIMIT, |_| {}));
+        }
+    });
+}
+
 fn clippy(tally: &mut Tally) -> Result<()> {
     Clippy.find()?;
-    // `--all-targets` leaves out the black-box tests.
-    for targets in ["--all-targets", "--test=it"] {
-        let run = cargo(&["clippy", "--workspace", "--keep-going", targets, "--", "-D", "warnings"]);
-        tally.check(&format!("clippy {targets}"), run.succeed());
+    for targets in CLIPPY_TARGETS {
+        tally.check(&format!("clippy {targets}"), cargo(&clippy_arguments(targets)).succeed());
     }
     // Last, because it reuses dependencies that were checked above.
     let handler = peers::handler_cargo("clippy").args(&["--all-features", "--locked"]);
