@@ -3,7 +3,7 @@
 use archive::history::{Cause, Histories, History, LocalCatalog, Record};
 use archive::show_time;
 use engine::catalog::HubView;
-use engine::catalog::backup::{Origin, SupersededName, TAKEOVER_SINCE, Takeover};
+use engine::catalog::backup::{SupersededName, TAKEOVER_SINCE, Takeover};
 use engine::partition::maintenance::forked_archive;
 use procedures::OperationError;
 
@@ -33,21 +33,6 @@ fn lost_to<'a>(
         |it: &HubView| it.id.0 == lost.hub || it.origin.as_ref().is_some_and(|it| it.supersedes);
     let is_restored = |it: &Record| it.hub_id == lost.hub && it.cluster == catalog.backups.cluster;
     (replaced.is_some_and(is_replaced) || data.is_some_and(is_restored)).then_some(lost)
-}
-
-/// Whether the replaced hub came from a cluster restore whose source still seems lost: it has not uploaded since.
-async fn continues_cluster_restore(
-    replaced: Option<&HubView>,
-    histories: &Histories,
-    history: &History,
-) -> Result<bool, archive::Error> {
-    let origin = replaced.and_then(|it| it.origin.as_ref());
-    match origin.filter(|it| it.is_cluster_restore() && it.taken_archive() == history.head().archive) {
-        Some(Origin { takeover: Some(earlier), .. }) => {
-            Ok(earlier.seen == owner_activity(histories, history).await?)
-        }
-        origin => Ok(origin.is_some()),
-    }
 }
 
 impl BackupService {
@@ -120,7 +105,10 @@ impl BackupService {
             if is_owned || is_own_past || origin.supersedes || (url != source && has_left) {
                 continue;
             }
-            let of_cluster = of_cluster || continues_cluster_restore(replaced, histories, history).await?;
+            let continues_cluster_restore = replaced
+                .and_then(|it| it.origin.as_ref())
+                .is_some_and(|it| it.is_cluster_restore() && it.taken_archive() == head.archive);
+            let of_cluster = of_cluster || continues_cluster_restore;
             let takeover = Takeover { url: url.to_owned(), of_cluster, ..Takeover::default() };
             self.aim_takeover(plan, takeover, (histories, history), &catalog).await?;
         }
