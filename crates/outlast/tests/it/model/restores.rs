@@ -124,6 +124,12 @@ impl World {
             let reply = self.owner.client().call(THAW, &Value::Null);
             let is_refused = reply.as_ref().is_err_and(|it| it["code"] == SOURCE_MAY_RUN);
             assert!(is_refused, "a thaw must stop if the source has uploaded since the restore: {reply:?}");
+            let plan =
+                self.must("hub thaw --dry-run", &|it| it.send(&format!("{THAW}&dry_run=true"), &Value::Null));
+            assert!(
+                plan["blocker_ends_in_ms"].is_null(),
+                "waiting must not excuse the source's upload: {plan}"
+            );
         }
         self.thaw(state);
         self.write_to_rival();
