@@ -20,6 +20,16 @@ use super::files::DataDir;
 use crate::backup::ObjectStores;
 
 const POLL_EVERY: Duration = Duration::from_secs(60);
+/// How long a former store, which may be gone, can delay the others.
+const FORMER_WAIT: Duration = Duration::from_secs(8);
+
+/// A backup location of the cluster. Current ones sort first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Location {
+    Current(String),
+    /// Only read. A survivor that has missed the hub's departure or deletion writes its receipt there.
+    Former(String),
+}
 
 /// Starts the job, which needs no catalog quorum and ends when the node is expelled. A standalone node has none.
 pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
@@ -42,40 +52,57 @@ struct Announcer {
     me: NodeRecord,
     receipt: Option<ClusterRecovery>,
     /// Monotonic time of the next exchange with each location. A new location is due at once.
-    due: BTreeMap<String, Duration>,
+    due: BTreeMap<Location, Duration>,
+}
+
+impl Announcer {
+    async fn is_expelled_in(&self, location: &Location) -> bool {
+        match location {
+            Location::Current(url) => {
+                let outcome = exchange(&self.stores, url, &self.me, self.receipt.as_ref()).await;
+                if let (Err(error), Some(_)) = (&outcome, &self.receipt) {
+                    let code = codes::RECOVERY_NOT_RECORDED.id;
+                    tracing::warn!(code, url, %error, "cannot confirm the record of the cluster recovery");
+                }
+                outcome.unwrap_or(false)
+            }
+            Location::Former(url) => {
+                let read = exchange(&self.stores, url, &self.me, None);
+                matches!(tokio::time::timeout(FORMER_WAIT, read).await, Ok(Ok(true)))
+            }
+        }
+    }
 }
 
 impl Job for Announcer {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
             let node = self.stores.node();
-            let (urls, now) = (locations(&node.catalog().cached()), node.platform().clock.monotonic());
+            let (locations, now) = (locations(&node.catalog().cached()), node.platform().clock.monotonic());
             self.due.retain(|_, due| now < *due);
-            for url in urls {
-                if self.due.contains_key(&url) {
+            for location in locations {
+                if self.due.contains_key(&location) {
                     continue;
                 }
-                match exchange(&self.stores, &url, &self.me, self.receipt.as_ref()).await {
-                    Ok(true) => {
-                        FrameHandler::removed(&**node.gateway());
-                        return Ok(Next::Done);
-                    }
-                    Err(error) if self.receipt.is_some() => {
-                        let code = codes::RECOVERY_NOT_RECORDED.id;
-                        tracing::warn!(code, url, %error, "cannot confirm the record of the cluster recovery");
-                    }
-                    Ok(false) | Err(_) => {}
+                if self.is_expelled_in(&location).await {
+                    FrameHandler::removed(&**node.gateway());
+                    return Ok(Next::Done);
                 }
-                self.due.insert(url, now + POLL_EVERY);
+                self.due.insert(location, now + POLL_EVERY);
             }
             Ok(Next::Poll(self.due.values().min().map_or(POLL_EVERY, |due| due.saturating_sub(now))))
         })
     }
 }
 
-fn locations(layout: &Layout) -> BTreeSet<String> {
+fn locations(layout: &Layout) -> BTreeSet<Location> {
     let backed_up = layout.hubs.iter().filter(|hub| hub.backup.is_enabled() && hub.deleted.is_none());
-    backed_up.map(|hub| hub.backup.url.clone()).collect()
+    let current = BTreeSet::from_iter(backed_up.map(|hub| &hub.backup.url));
+    let known = layout.hubs.iter().flat_map(|hub| hub.former_locations.iter().chain([&hub.backup.url]));
+    let classify = |url: &String| {
+        if current.contains(url) { Location::Current(url.clone()) } else { Location::Former(url.clone()) }
+    };
+    known.filter(|url| !url.is_empty()).map(classify).collect()
 }
 
 /// Records this node's receipt unless the store has one as recent. Returns whether the store's record expels this node.

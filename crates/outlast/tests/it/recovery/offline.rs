@@ -346,6 +346,24 @@ fn a_survivor_that_has_missed_a_move_replays_the_new_location_and_ends_its_histo
 }
 
 #[test]
+fn dead_nodes_find_their_expulsion_in_a_location_that_they_have_left() {
+    let (mut nodes, _) = miss_a_move();
+    recover_north(&mut nodes);
+    let records = |store: &str| {
+        let files = std::fs::read_dir(nodes.scratch.join(store).join("recoveries")).into_iter().flatten();
+        // An upload in progress has a suffix.
+        files.filter(|it| !it.as_ref().unwrap().file_name().to_string_lossy().contains(['#', '.'])).count()
+    };
+    until_it_is(|| records("old"), |count| *count == 1);
+    assert_eq!(records("new"), 0);
+    nodes.kill(&["north"]);
+    for name in ["west", "east"] {
+        nodes.serve(name, "");
+        nodes.await_expulsion(name);
+    }
+}
+
+#[test]
 fn a_witness_alone_is_refused() {
     let mut nodes = Nodes::found("west", &[]);
     nodes.running["west"].poll_json(&words("upgrade status"), |it| it["version"].as_u64() > Some(1));
