@@ -80,6 +80,9 @@ pub struct Takeover {
     /// Whether the operator restored the owner's whole cluster.
     #[prost(bool, tag = "4")]
     pub of_cluster: bool,
+    /// Whether the owner has uploaded since an earlier restore that this one replaces, and so was not lost.
+    #[prost(bool, tag = "5")]
+    pub has_survived: bool,
 }
 
 /// The last uploads to an archive.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use api::shell_word;
-use archive::history::{Cause, LocalCatalog, Record, incarnation};
+use archive::history::{Cause, Record, incarnation};
 use archive::{Error, show_time};
 use engine::catalog::HubView;
-use engine::catalog::backup::{Activity, Origin};
+use engine::catalog::backup::Origin;
 use engine::time::Timestamp;
 use procedures::OperationError;
 use runtime::observe::codes;
@@ -65,11 +65,8 @@ fn continuation(hub: &str, head: &Record, later: Option<&Sighting>) -> Option<St
 }
 
 /// Whether the operator has declared the source lost by restoring its cluster, and no upload has disproved that.
-/// A hub that a repeated restore has replaced still shows what the first restore saw.
-fn is_source_lost(origin: &Origin, seen: &Activity, catalog: &LocalCatalog) -> bool {
-    let mut takeovers = catalog.hubs.iter().filter_map(|it| it.origin.as_ref()?.takeover.as_ref());
-    origin.is_cluster_restore()
-        && !takeovers.any(|it| it.archive == origin.taken_archive() && it.seen != *seen)
+fn is_source_lost(origin: &Origin) -> bool {
+    origin.is_cluster_restore() && origin.takeover.as_ref().is_none_or(|it| !it.has_survived)
 }
 
 impl BackupService {
@@ -142,8 +139,7 @@ impl BackupService {
         } else if head.archive != taken || has_uploaded {
             let why = format!("{source} has uploaded to archive {} since the restore", head.archive);
             (why, codes::SOURCE_MAY_RUN.next)
-        } else if is_source_lost(origin, &seen, &catalog) || head.cause() == Cause::Deleted || left.is_zero()
-        {
+        } else if is_source_lost(origin) || head.cause() == Cause::Deleted || left.is_zero() {
             return Ok(SourceCheck { blocker: None, warnings });
         } else {
             // Nobody has declared that cluster lost, and the operator may have wanted a copy.

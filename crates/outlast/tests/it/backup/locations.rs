@@ -395,9 +395,15 @@ fn a_source_that_has_uploaded_after_a_cluster_restore_must_fall_silent_again() {
     start(&server, "orders", "later");
     create(&server, "orders");
     server.kill();
-    run(&new, "hub restore orders --replace --no-preview --yes");
-    let plan = run(&new, "hub thaw orders --dry-run");
-    assert!(plan["blocker"].to_string().contains("was running at"), "{plan}");
+    for _ in 0..2 {
+        run(&new, "hub restore orders --replace --no-preview --yes");
+        let hubs = run(&new, "hub list");
+        let replaced = field(&hubs["hubs"], "name").into_iter().find(|it| it.starts_with("orders-replaced"));
+        let replaced = replaced.unwrap_or_else(|| panic!("{hubs}"));
+        run(&new, &format!("hub remove {replaced} --confirm {replaced}"));
+        let plan = run(&new, "hub thaw orders --dry-run");
+        assert!(plan["blocker"].to_string().contains("was running at"), "{plan}");
+    }
 }
 
 #[test]
