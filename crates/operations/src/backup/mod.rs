@@ -73,6 +73,8 @@ pub use verify::Verified;
 
 /// Snapshots that a node uploads at once, and likewise hubs that it stages. This bounds their memory.
 const TRANSFERS_MAX: usize = 2;
+/// How long a search through the cluster's locations waits for a store. A former one may be gone permanently.
+pub(crate) const LOCATION_WAIT: Duration = Duration::from_secs(8);
 
 /// A node's backup operations and background tasks.
 #[derive(Debug)]
@@ -197,6 +199,6 @@ fn without_advice(error: &OperationError) -> String {
 }
 
 /// Whether the cluster has ever enabled a backup, started a restore or entered a link.
-fn is_in_use(layout: &Layout) -> bool {
+pub(crate) fn is_in_use(layout: &Layout) -> bool {
     layout.cluster_settings.backup_generation > 0
 }

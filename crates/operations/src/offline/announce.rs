@@ -1,6 +1,7 @@
 //! Tells returning nodes of a recovery through the backup stores, in case they cannot reach a survivor.
 //!
-//! Survivors write their receipt to each store, and every node polls for a receipt that expels it.
+//! Survivors write their receipt to the stores that they use. Every node polls for a receipt that expels it, in every
+//! location that the cluster has ever used: a survivor may have missed any later change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,27 +9,37 @@ use std::time::Duration;
 
 use archive::objects::ClusterRecovery;
 use control::Layout;
+use engine::time::Timestamp;
+use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use peers::identity::files::NodeRecord;
 use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 use runtime::transport::links::FrameHandler;
+use tokio::time::timeout;
 
 use super::files::DataDir;
-use crate::backup::ObjectStores;
+use crate::backup::{LOCATION_WAIT, ObjectStores, is_in_use};
 
 const POLL_EVERY: Duration = Duration::from_secs(60);
-/// How long a former store, which may be gone, can delay the others.
-const FORMER_WAIT: Duration = Duration::from_secs(8);
+/// How long the audit log has to answer, and how soon it is read again if it does not.
+const AUDIT_WAIT: Duration = Duration::from_secs(2);
 
-/// A backup location of the cluster. Current ones sort first.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Location {
-    Current(String),
-    /// Only read. A survivor that has missed the hub's departure or deletion writes its receipt there.
-    Former(String),
+/// When the audit log first names each location.
+type Named = BTreeMap<String, Timestamp>;
+
+/// What a node does in a location.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    /// A hub is backed up there. A survivor writes its receipt.
+    Current,
+    /// The dead nodes may know no current location, so a survivor writes its receipt to this former one too.
+    Fallback,
+    /// Only read, so that a rehearsal which is cut off from the current stores does not stop the real nodes.
+    Former,
 }
 
 /// Starts the job, which needs no catalog quorum and ends when the node is expelled. A standalone node has none.
@@ -40,9 +51,11 @@ pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
         stores: Arc::clone(stores),
         me,
         receipt: dir.receipt().ok().flatten(),
+        named: Named::new(),
         due: BTreeMap::new(),
     };
-    let spec = JobSpec::on_every_node("cluster recovery announcer").when(|it| !locations(it).is_empty());
+    let spec = JobSpec::on_every_node("cluster recovery announcer")
+        .when(|it| is_in_use(it) || it.hubs.iter().any(|hub| hub.backup.is_enabled()));
     spec.spawn(node, tasks, &announcer, std::convert::identity);
 }
 
@@ -51,72 +64,121 @@ struct Announcer {
     stores: Arc<ObjectStores>,
     me: NodeRecord,
     receipt: Option<ClusterRecovery>,
+    /// Empty until the catalog has had a quorum, without which the node does not serve either.
+    named: Named,
     /// Monotonic time of the next exchange with each location. A new location is due at once.
-    due: BTreeMap<Location, Duration>,
+    due: BTreeMap<(String, Role), Duration>,
 }
 
 impl Announcer {
-    async fn is_expelled_in(&self, location: &Location) -> bool {
-        match location {
-            Location::Current(url) => {
-                let outcome = exchange(&self.stores, url, &self.me, self.receipt.as_ref()).await;
-                if let (Err(error), Some(_)) = (&outcome, &self.receipt) {
-                    let code = codes::RECOVERY_NOT_RECORDED.id;
-                    tracing::warn!(code, url, %error, "cannot confirm the record of the cluster recovery");
-                }
-                outcome.unwrap_or(false)
-            }
-            Location::Former(url) => {
-                let read = exchange(&self.stores, url, &self.me, None);
-                matches!(tokio::time::timeout(FORMER_WAIT, read).await, Ok(Ok(true)))
+    /// Exchanges with the locations that are due. Returns whether one of them expels this node.
+    async fn is_expelled(&mut self) -> bool {
+        let node = self.stores.node();
+        let (recovered, now) =
+            (self.receipt.as_ref().map(|it| it.at.into()), node.platform().clock.monotonic());
+        let mut locations = locations(&node.catalog().cached(), &self.named, recovered);
+        self.due.retain(|_, due| now < *due);
+        locations.retain(|it| !self.due.contains_key(it));
+        self.due.extend(locations.iter().map(|it| (it.clone(), now + POLL_EVERY)));
+        let mut exchanges = FuturesUnordered::new();
+        for (url, role) in &locations {
+            exchanges.push(self.is_expelled_in(url, *role));
+        }
+        while let Some(is_expelled) = exchanges.next().await {
+            if is_expelled {
+                return true;
             }
         }
+        false
+    }
+
+    async fn is_expelled_in(&self, url: &str, role: Role) -> bool {
+        if role != Role::Current {
+            return matches!(timeout(LOCATION_WAIT, self.exchange(url, role)).await, Ok(Ok(true)));
+        }
+        let outcome = self.exchange(url, role).await;
+        if let (Err(error), Some(_)) = (&outcome, &self.receipt) {
+            let code = codes::RECOVERY_NOT_RECORDED.id;
+            tracing::warn!(code, url, %error, "cannot confirm the record of the cluster recovery");
+        }
+        outcome.unwrap_or(false)
+    }
+
+    /// Records this node's receipt unless the store has one as recent. Returns whether the store's record expels this node.
+    async fn exchange(&self, url: &str, role: Role) -> Result<bool, OperationError> {
+        let (bucket, cluster) = (self.stores.bucket(url)?, self.me.cluster.to_string());
+        let stored = bucket.recovery(&cluster).await?;
+        let is_newer = |own: &&ClusterRecovery| stored.as_ref().is_none_or(|it| it.lineage < own.lineage);
+        let Some(own) = self.receipt.as_ref().filter(is_newer) else {
+            return Ok(stored.is_some_and(|it| it.expels(self.me.node.0)));
+        };
+        let is_written = match role {
+            Role::Current => true,
+            // Not to the source of a restore, nor to a location that the operator has emptied.
+            Role::Fallback => !bucket.catalogs(Some(&own.backup_cluster)).await?.is_empty(),
+            Role::Former => false,
+        };
+        if is_written {
+            bucket.record_recovery(&cluster, own).await?;
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the audit log has answered.
+    async fn read_audit_log(&mut self) -> bool {
+        let Ok(Ok(named)) = timeout(AUDIT_WAIT, self.stores.named_locations()).await else { return false };
+        self.named = named;
+        true
     }
 }
 
 impl Job for Announcer {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
+            // The cached locations come first, because the audit log needs a quorum.
+            let mut is_expelled = self.is_expelled().await;
+            let has_read = !is_expelled && self.read_audit_log().await;
+            is_expelled = is_expelled || self.is_expelled().await;
             let node = self.stores.node();
-            let (locations, now) = (locations(&node.catalog().cached()), node.platform().clock.monotonic());
-            self.due.retain(|_, due| now < *due);
-            for location in locations {
-                if self.due.contains_key(&location) {
-                    continue;
-                }
-                if self.is_expelled_in(&location).await {
-                    FrameHandler::removed(&**node.gateway());
-                    return Ok(Next::Done);
-                }
-                self.due.insert(location, now + POLL_EVERY);
+            if is_expelled {
+                FrameHandler::removed(&**node.gateway());
+                return Ok(Next::Done);
             }
-            Ok(Next::Poll(self.due.values().min().map_or(POLL_EVERY, |due| due.saturating_sub(now))))
+            let now = node.platform().clock.monotonic();
+            let next = self.due.values().min().map_or(POLL_EVERY, |due| due.saturating_sub(now));
+            Ok(Next::Poll(if has_read { next } else { next.min(AUDIT_WAIT) }))
         })
     }
 }
 
-fn locations(layout: &Layout) -> BTreeSet<Location> {
+/// Every location of the cluster. `recovered` is the time of the recovery that this node has survived.
+fn locations(layout: &Layout, named: &Named, recovered: Option<Timestamp>) -> BTreeSet<(String, Role)> {
     let backed_up = layout.hubs.iter().filter(|hub| hub.backup.is_enabled() && hub.deleted.is_none());
     let current = BTreeSet::from_iter(backed_up.map(|hub| &hub.backup.url));
-    let known = layout.hubs.iter().flat_map(|hub| hub.former_locations.iter().chain([&hub.backup.url]));
-    let classify = |url: &String| {
-        if current.contains(url) { Location::Current(url.clone()) } else { Location::Former(url.clone()) }
-    };
-    known.filter(|url| !url.is_empty()).map(classify).collect()
+    let former = former_role(&current, named, recovered);
+    let cached = layout.hubs.iter().flat_map(|hub| hub.former_locations.iter().chain([&hub.backup.url]));
+    let known = cached.chain(named.keys()).filter(|url| !url.is_empty());
+    known.map(|url| (url.clone(), if current.contains(url) { Role::Current } else { former })).collect()
 }
 
-/// Records this node's receipt unless the store has one as recent. Returns whether the store's record expels this node.
-async fn exchange(
-    stores: &ObjectStores,
-    url: &str,
-    me: &NodeRecord,
-    receipt: Option<&ClusterRecovery>,
-) -> Result<bool, OperationError> {
-    let (bucket, cluster) = (stores.bucket(url)?, me.cluster.to_string());
-    let stored = bucket.recovery(&cluster).await?;
-    if let Some(own) = receipt.filter(|own| stored.as_ref().is_none_or(|it| it.lineage < own.lineage)) {
-        bucket.record_recovery(&cluster, own).await?;
-        return Ok(false);
+/// Former locations are written only if every current one is newer than the recovery.
+fn former_role(current: &BTreeSet<&String>, named: &Named, recovered: Option<Timestamp>) -> Role {
+    let are_newer = |at: Timestamp| current.iter().all(|url| named.get(*url).is_some_and(|it| *it > at));
+    if recovered.is_some_and(are_newer) { Role::Fallback } else { Role::Former }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_survivor_writes_to_former_locations_only_if_the_dead_nodes_may_know_no_current_one() {
+        let at = |seconds| Timestamp::ZERO.plus(Duration::from_secs(seconds));
+        let [old, new, unaudited] = ["old", "new", "unaudited"].map(str::to_owned);
+        let named = Named::from([(old.clone(), at(1)), (new.clone(), at(3))]);
+        let roles = [vec![], vec![&new], vec![&new, &old], vec![&unaudited]]
+            .map(|current| former_role(&current.into_iter().collect(), &named, Some(at(2))));
+        assert_eq!(roles, [Role::Fallback, Role::Fallback, Role::Former, Role::Former]);
+        assert_eq!(former_role(&BTreeSet::new(), &named, None), Role::Former);
     }
-    Ok(stored.is_some_and(|it| it.expels(me.node.0)))
 }

@@ -230,6 +230,11 @@ impl Planner<'_> {
             "the dead nodes must never run again: together they could accept writes that this cluster never sees",
         );
         warn(
+            !self.dead.is_empty()
+                && new.hubs.iter().all(|it| !it.backup.is_enabled() && it.former_locations.is_empty()),
+            "the survivors know no backup of any task hub. If one was enabled since their last contact, it may have later writes, and it cannot stop a dead node that returns until you restore from it: after the restart, run `outlast hub restore HUB --from URL --replace`",
+        );
+        warn(
             true,
             "not brought back: writes that only the dead nodes had or queued, and possibly the latest admin changes, including revocations; review `outlast credential list` afterwards",
         );

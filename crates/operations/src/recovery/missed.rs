@@ -1,7 +1,6 @@
 //! Finds what the backup stores know and the survivors of a cluster recovery do not.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use api::{Omission, shell_word};
 use archive::history::{Cause, Histories, History, LOCATIONS_MAX, Record};
@@ -14,10 +13,7 @@ use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use procedures::OperationError;
 
-use crate::backup::ObjectStores;
-
-/// How long one location has to answer.
-const STORE_WAIT: Duration = Duration::from_secs(8);
+use crate::backup::{LOCATION_WAIT, ObjectStores};
 
 /// Opens the location with a URL.
 type Connect<'a> = &'a (dyn Fn(&str) -> Result<Bucket, OperationError> + Sync);
@@ -128,9 +124,9 @@ impl Recovered {
         while let Some(url) = search.urls.get(read).filter(|_| read < limit).cloned() {
             read += 1;
             let missed = Box::pin(self.missed_at(&url, &mut search, connect));
-            let missed = match tokio::time::timeout(STORE_WAIT, missed).await {
+            let missed = match tokio::time::timeout(LOCATION_WAIT, missed).await {
                 Ok(missed) => missed.map_err(|why| why.to_string()),
-                Err(_) => Err(format!("no response within {STORE_WAIT:?}")),
+                Err(_) => Err(format!("no response within {LOCATION_WAIT:?}")),
             };
             found.extend(missed.unwrap_or_else(|why| {
                 let problem = format!("it is unknown whether {url} holds newer task hubs or archives: {why}");

@@ -1,9 +1,11 @@
-//! Finds the moves of backups in the audit log. Before cluster version 6, the catalog did not keep former locations.
+//! Finds backup locations in the audit log. The catalog does not keep those of removed hubs, nor those that a hub left
+//! before cluster version 6.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use archive::history::Departure;
 use engine::catalog::{AdminOp, AuditEventView, HubView, Outcome, drills};
+use engine::time::Timestamp;
 use procedures::OperationError;
 use tokio::sync::MutexGuard;
 
@@ -13,12 +15,13 @@ use crate::backup::ObjectStores;
 const PAGE: usize = 500;
 
 /// The operations whose events tell where a hub is backed up.
-const OPERATIONS: [AdminOp; 7] = [
+const OPERATIONS: [AdminOp; 8] = [
     AdminOp::CreateHub,
     AdminOp::RestoreCluster,
     AdminOp::RestoreHub,
     AdminOp::ReplaceHub,
     AdminOp::CreateLink,
+    AdminOp::RelocateLink,
     AdminOp::EnableBackup,
     AdminOp::DisableBackup,
 ];
@@ -35,6 +38,8 @@ pub(in crate::backup) struct AuditedLocations {
     hubs: BTreeMap<String, Locations>,
     /// Those of earlier hubs of each name.
     ended: Vec<Departure>,
+    /// When a backup, a restore or a link first named each location.
+    named: BTreeMap<String, Timestamp>,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +48,8 @@ struct Locations {
     current: Option<String>,
     /// The last from each location, oldest first.
     departures: Vec<Departure>,
+    /// The archives from which it was restored, each with its location.
+    sources: BTreeSet<(String, String)>,
 }
 
 impl Locations {
@@ -63,21 +70,36 @@ impl Locations {
     }
 }
 
+/// The location in the detail of an event, and the archive if it is a restore.
+fn parse(operation: AdminOp, detail: &str) -> (&str, Option<&str>) {
+    match operation {
+        AdminOp::RestoreHub | AdminOp::ReplaceHub => {
+            let (url, rest) = detail.rsplit_once(" archive ").unwrap_or_default();
+            (url, rest.split_whitespace().next())
+        }
+        AdminOp::EnableBackup => (detail.rsplit_once(" keep ").unwrap_or_default().0, None),
+        AdminOp::CreateHub | AdminOp::RestoreCluster => ("", None),
+        _ => (detail, None),
+    }
+}
+
 impl AuditedLocations {
     fn apply(&mut self, event: &AuditEventView) {
         self.after = event.number;
         let operation = OPERATIONS.into_iter().find(|it| it.rules().verb == event.verb);
         let Some(operation) = operation.filter(|_| event.outcome == Outcome::Done) else { return };
-        let before = |end: &str| event.detail.rsplit_once(end).map_or("", |it| it.0).to_owned();
-        if !matches!(operation, AdminOp::RestoreHub | AdminOp::ReplaceHub) {
+        let (named, archive) = parse(operation, &event.detail);
+        if !named.is_empty() && !drills::is_scratch_name(&event.on) {
+            self.named.entry(named.to_owned()).or_insert(event.at);
+        }
+        if !matches!(operation, AdminOp::RestoreHub | AdminOp::ReplaceHub | AdminOp::RelocateLink) {
             self.cluster_source = (operation == AdminOp::RestoreCluster).then(String::new);
         }
         let url = match operation {
-            AdminOp::RestoreCluster => return,
-            AdminOp::RestoreHub | AdminOp::ReplaceHub => self.location_after_restore(before(" archive ")),
-            AdminOp::EnableBackup => Some(before(" keep ")),
+            AdminOp::RestoreCluster | AdminOp::RelocateLink => return,
+            AdminOp::RestoreHub | AdminOp::ReplaceHub => self.location_after_restore(named.to_owned()),
             AdminOp::CreateHub => None,
-            _ => Some(event.detail.clone()),
+            _ => Some(named.to_owned()),
         };
         if event.on == "*" {
             self.default = url.unwrap_or_default();
@@ -89,10 +111,12 @@ impl AuditedLocations {
             AdminOp::ReplaceHub => hub.current = url.or(hub.current.take()),
             _ => {
                 self.ended.append(&mut hub.departures);
+                hub.sources.clear();
                 hub.current = url;
                 hub.inherit(&self.default);
             }
         }
+        hub.sources.extend(archive.map(|it| (named.to_owned(), it.to_owned())));
     }
 
     /// A hub is backed up to its source only as part of a cluster restore.
@@ -109,6 +133,11 @@ impl AuditedLocations {
         let all = self.ended.iter().chain(self.hubs.values().flat_map(|it| &it.departures));
         let last = BTreeMap::from_iter(all.map(|it| ((&it.hub, &it.url), it)));
         last.into_values().filter(|it| !drills::is_scratch_name(&it.hub)).cloned().collect()
+    }
+
+    /// The locations and archives from which the hub of this name has been restored.
+    pub(super) fn sources(&self, hub: &str) -> BTreeSet<(String, String)> {
+        self.hubs.get(hub).map(|it| it.sources.clone()).unwrap_or_default()
     }
 
     /// Puts the former locations that the catalog has not kept before those that it has.
@@ -134,6 +163,11 @@ impl ObjectStores {
         }
     }
 
+    /// Every location that the cluster has used or restored from, and when it first did.
+    pub(crate) async fn named_locations(&self) -> Result<BTreeMap<String, Timestamp>, OperationError> {
+        Ok(self.audited_locations().await?.named.clone())
+    }
+
     /// The catalog's hubs, each with all of its former locations.
     pub(crate) async fn hubs_with_locations(&self) -> Result<Vec<HubView>, OperationError> {
         let (mut hubs, audited) = (self.node.catalog().hubs().await?, self.audited_locations().await?);
@@ -144,13 +178,10 @@ impl ObjectStores {
 
 #[cfg(test)]
 mod tests {
-    use engine::time::Timestamp;
-
     use super::*;
 
-    /// The departures after events of the form `VERB TARGET [DETAIL]`, in which `!` marks a refused one. Those of an
-    /// earlier hub of the name are in brackets.
-    fn departures(events: &str) -> String {
+    /// Applies events of the form `VERB TARGET [DETAIL]`, in which `!` marks a refused one.
+    fn audited(events: &str) -> AuditedLocations {
         let mut audited = AuditedLocations::default();
         for (number, line) in (1..).zip(events.split("; ")) {
             let mut words = line.trim_start_matches('!').splitn(3, ' ').map(str::to_owned);
@@ -159,6 +190,12 @@ mod tests {
             let (at, by, hash) = (Timestamp::ZERO, String::new(), bytes::Bytes::new());
             audited.apply(&AuditEventView { number, at, by, verb, on, detail, outcome, hash });
         }
+        audited
+    }
+
+    /// The departures after `events`. Those of an earlier hub of the name are in brackets.
+    fn departures(events: &str) -> String {
+        let audited = audited(events);
         let show = |it: &Departure| match audited.ended.contains(it) {
             true => format!("({}>{})", it.url, it.to),
             false => format!("{}>{}", it.url, it.to),
@@ -196,5 +233,17 @@ mod tests {
             assert_eq!(departures(first), "", "{first}");
             assert_eq!(departures(&format!("{first}; enable-backup orders b keep 7d")), "a>b", "{first}");
         }
+    }
+
+    #[test]
+    fn locations_outlive_their_hubs_and_sources_outlive_a_replacement() {
+        let audited = audited(
+            "enable-backup * a keep 7d; restore-hub orders b archive 1 at latest; create-link bills c; \
+             relocate-link bills d; !enable-backup orders x keep 7d; replace-hub orders a archive 2 at 5m ago; \
+             restore-hub stock e archive 3 at latest; remove-hub stock; create-hub stock; disable-backup orders",
+        );
+        assert_eq!(Vec::from_iter(audited.named.keys()), ["a", "b", "c", "d", "e"]);
+        let sources = [("a", "2"), ("b", "1")].map(|(url, archive)| (url.to_owned(), archive.to_owned()));
+        assert_eq!((audited.sources("orders"), audited.sources("stock")), (sources.into(), [].into()));
     }
 }

@@ -1,7 +1,6 @@
 //! Reads a hub's other locations before a change of ownership, because any one store may have missed a departure.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use api::shell_word;
 use archive::history::{Cause, Histories, History, LocalCatalog, LocationSearch, Record, activity};
@@ -13,10 +12,7 @@ use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
 use procedures::OperationError;
 
-use crate::backup::{ObjectStores, without_advice};
-
-/// How long the other locations have to answer. A former one may be gone permanently.
-const SURVEY_WAIT: Duration = Duration::from_secs(8);
+use crate::backup::{LOCATION_WAIT, ObjectStores, without_advice};
 
 /// A history of the hub in another location.
 #[derive(Debug)]
@@ -161,7 +157,7 @@ impl ObjectStores {
         let walk = async {
             loop {
                 while let Some(url) = search.next_url() {
-                    survey.unread.insert(url.clone(), format!("no response within {SURVEY_WAIT:?}"));
+                    survey.unread.insert(url.clone(), format!("no response within {LOCATION_WAIT:?}"));
                     reads.push(async move { (self.read_location(&url, hub).await, url) });
                 }
                 match reads.next().await {
@@ -177,7 +173,7 @@ impl ObjectStores {
                 }
             }
         };
-        drop(tokio::time::timeout(SURVEY_WAIT, Box::pin(walk)).await);
+        drop(tokio::time::timeout(LOCATION_WAIT, Box::pin(walk)).await);
         survey
     }
 

@@ -1,6 +1,7 @@
 //! `cluster recover` after the loss of most nodes. `released::data` does the same with the last release's data.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
@@ -76,6 +77,17 @@ impl Nodes {
         run(&self.running["north"], "hub create orders --partitions 2");
         self.running["north"].poll_json(&words("cluster plan"), |plan| plan["hubs"][0]["losses"] == 2);
         self.await_replicas("north", "orders", 2);
+    }
+
+    /// Waits until the cached catalog of a node contains a text.
+    fn await_cached(&self, name: &str, text: &str) {
+        let cache = self.scratch.join(name).join("cluster/catalog");
+        until_it_is(|| String::from_utf8_lossy(&std::fs::read(&cache).unwrap()).contains(text), |it| *it);
+    }
+
+    /// The file in which a store records the recovery of a plan.
+    fn record(&self, store: &str, plan: &Value) -> PathBuf {
+        self.scratch.join(store).join("recoveries").join(plan["cluster"].as_str().expect("a cluster id"))
     }
 
     fn await_expulsion(&self, name: &str) {
@@ -201,8 +213,7 @@ fn stale_catalog_keeps_updates_known_to_a_survivor_on_another_machine() {
     assert!(credentials.contains("\"granted\"") && !credentials.contains("\"revoked\""), "{credentials}");
 
     // Only the backup store can tell west now.
-    let record = store.join("recoveries").join(plan["cluster"].as_str().unwrap());
-    until_it_is(|| record.exists(), |exists| *exists);
+    until_it_is(|| nodes.record("store", &plan).exists(), |exists| *exists);
     nodes.kill(&["north", "south"]);
     nodes.serve("west", "");
     nodes.await_expulsion("west");
@@ -217,8 +228,7 @@ fn a_lagging_survivor_is_offered_newer_backups_and_is_not_blocked_by_a_damaged_o
     start(west, "orders", "kept");
     let archive = run(west, "backup create orders")["archive"].as_str().unwrap().to_owned();
     nodes.await_replicas("north", "orders", 2);
-    let cache = nodes.scratch.join("north/cluster/catalog");
-    until_it_is(|| String::from_utf8_lossy(&std::fs::read(&cache).unwrap()).contains("file:"), |it| *it);
+    nodes.await_cached("north", "file:");
     nodes.kill(&["north"]);
     let west = &nodes.running["west"];
     west.poll_json(&words("node list"), |it| it["nodes"][2]["silent_since"].is_string());
@@ -257,8 +267,7 @@ fn miss_a_move() -> (Nodes, [String; 2]) {
     start(west, "orders", "kept");
     run(west, "backup create orders");
     nodes.await_replicas("north", "orders", 2);
-    let cache = nodes.scratch.join("north/cluster/catalog");
-    until_it_is(|| String::from_utf8_lossy(&std::fs::read(&cache).unwrap()).contains("file:"), |it| *it);
+    nodes.await_cached("north", "file:");
     nodes.kill(&["north"]);
     let west = &nodes.running["west"];
     west.poll_json(&words("node list"), |it| it["nodes"][2]["silent_since"].is_string());
@@ -274,13 +283,13 @@ fn miss_a_move() -> (Nodes, [String; 2]) {
     (nodes, urls)
 }
 
-/// Returns what the plan says that north has missed.
+/// Returns the plan.
 fn recover_north(nodes: &mut Nodes) -> Value {
-    let mut plan =
+    let plan =
         nodes.json("cluster recover plan --data north --dead west,east --accept-single-copy --out plan.json");
     nodes.json("cluster recover apply --data north --plan plan.json --yes");
     nodes.serve("north", "");
-    plan["missed"].take()
+    plan
 }
 
 #[test]
@@ -289,7 +298,7 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     let mut other = Server::start(&nodes.scratch.join("other"));
     run(&other, &format!("cluster restore --from {new} --yes"));
     run(&other, "hub thaw orders --yes");
-    let missed = recover_north(&mut nodes);
+    let missed = recover_north(&mut nodes)["missed"].take();
     assert!(missed.to_string().contains("another cluster has owned"), "{missed}");
     let north = &nodes.running["north"];
     run(north, "recovery decide orders keep --yes");
@@ -323,7 +332,7 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
 #[test]
 fn a_survivor_that_has_missed_a_move_replays_the_new_location_and_ends_its_history() {
     let (mut nodes, [old, new]) = miss_a_move();
-    let missed = recover_north(&mut nodes);
+    let missed = recover_north(&mut nodes)["missed"].take();
     assert!(
         missed[1]["remedy"].to_string().contains(&format!("hub restore orders --from {new}")),
         "{missed}"
@@ -348,19 +357,76 @@ fn a_survivor_that_has_missed_a_move_replays_the_new_location_and_ends_its_histo
 #[test]
 fn dead_nodes_find_their_expulsion_in_a_location_that_they_have_left() {
     let (mut nodes, _) = miss_a_move();
-    recover_north(&mut nodes);
-    let records = |store: &str| {
-        let files = std::fs::read_dir(nodes.scratch.join(store).join("recoveries")).into_iter().flatten();
-        // An upload in progress has a suffix.
-        files.filter(|it| !it.as_ref().unwrap().file_name().to_string_lossy().contains(['#', '.'])).count()
-    };
-    until_it_is(|| records("old"), |count| *count == 1);
-    assert_eq!(records("new"), 0);
+    let plan = recover_north(&mut nodes);
+    until_it_is(|| nodes.record("old", &plan).exists(), |exists| *exists);
+    assert!(!nodes.record("new", &plan).exists());
     nodes.kill(&["north"]);
     for name in ["west", "east"] {
         nodes.serve(name, "");
         nodes.await_expulsion(name);
     }
+}
+
+#[test]
+fn dead_nodes_find_their_expulsion_in_the_former_location_of_a_removed_hub() {
+    let mut nodes = Nodes::found("west", &["east", "north"]);
+    nodes.create_orders();
+    let west = &nodes.running["west"];
+    run(west, "hub create bills --partitions 1");
+    run(west, &format!("backup enable bills --to {}", file_url(&nodes.scratch.join("store"))));
+    run(west, "backup create bills");
+    nodes.await_replicas("north", "bills", 1);
+    run(west, "backup disable bills --yes");
+    run(west, "hub create marker --partitions 1");
+    nodes.await_replicas("north", "marker", 1);
+    nodes.await_cached("north", "marker");
+    nodes.kill(&["north"]);
+    let west = &nodes.running["west"];
+    west.poll_json(&words("node list"), |it| it["nodes"][2]["silent_since"].is_string());
+    run(west, "hub delete bills --yes");
+    run(west, "hub remove bills --confirm bills");
+    for name in ["west", "east"] {
+        let cache = nodes.scratch.join(name).join("cluster/catalog");
+        until_it_is(|| String::from_utf8_lossy(&std::fs::read(&cache).unwrap()).contains("file:"), |it| !it);
+    }
+    nodes.kill(&["west", "east"]);
+
+    // North has no backup in use, and neither have the others.
+    let plan = recover_north(&mut nodes);
+    until_it_is(|| nodes.record("store", &plan).exists(), |exists| *exists);
+    nodes.kill(&["north"]);
+    nodes.serve("west", "");
+    nodes.serve("east", "");
+    // The first to stop ends their quorum.
+    let is_expelled = |name: &&str| nodes.scratch.join(name).join("cluster/expelled").exists();
+    let expelled = until_it_is(|| ["west", "east"].into_iter().find(is_expelled), Option::is_some);
+    nodes.await_expulsion(expelled.unwrap());
+}
+
+#[test]
+fn a_survivor_that_knows_no_store_stops_the_dead_nodes_once_it_is_given_theirs() {
+    let mut nodes = Nodes::found("west", &["east", "north"]);
+    nodes.create_orders();
+    nodes.kill(&["north"]);
+    let (west, url) = (&nodes.running["west"], file_url(&nodes.scratch.join("store")));
+    west.poll_json(&words("node list"), |it| it["nodes"][2]["silent_since"].is_string());
+    run(west, &format!("backup enable orders --to {url}"));
+    west.poll_json(&words("backup create orders"), |it| it["at"].is_string());
+    start(west, "orders", "missed");
+    run(west, "backup create orders");
+    nodes.kill(&["west", "east"]);
+
+    let plan = recover_north(&mut nodes);
+    assert!(plan["warnings"].to_string().contains("know no backup"), "{plan}");
+    let north = &nodes.running["north"];
+    north.poll_json(&words("recovery status"), |it| it.to_string().contains("awaiting_decision"));
+    run(north, &format!("hub restore orders --from {url} --replace --no-preview --yes"));
+    run(north, "hub thaw orders --yes --force --accept-single-copy");
+    assert_eq!(instances(north, "orders"), ["missed"]);
+    until_it_is(|| nodes.record("store", &plan).exists(), |exists| *exists);
+    nodes.kill(&["north"]);
+    nodes.serve("west", "");
+    nodes.await_expulsion("west");
 }
 
 #[test]
