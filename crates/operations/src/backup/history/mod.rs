@@ -2,6 +2,7 @@
 
 mod audited_locations;
 mod departures;
+mod duplicates;
 mod expiry;
 mod fork;
 mod locations;
@@ -31,6 +32,7 @@ use super::{BackupService, ObjectStores};
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     watcher::spawn(service, tasks);
     departures::spawn(service, tasks);
+    duplicates::spawn(service, tasks);
     locations::spawn(service, tasks);
     reused_names::spawn(service, tasks);
     expiry::spawn(service, tasks);

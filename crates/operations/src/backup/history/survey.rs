@@ -79,6 +79,17 @@ impl Survey {
         live.find(|it| it.records.iter().any(|it| it.cause().is_transfer() && it.lineage >= lineage))
     }
 
+    /// The histories that have not ended, in archives that none of `hubs` writes.
+    pub(super) fn into_open(self, hubs: &[HubView]) -> impl Iterator<Item = Sighting> {
+        let is_foreign = |last: &Record| hubs.iter().all(|it| it.backup.archive != last.archive);
+        self.sightings.into_iter().filter(move |it| !it.last.cause().is_end() && is_foreign(&it.last))
+    }
+
+    /// Whether every location has answered.
+    pub(super) fn is_complete(&self) -> bool {
+        self.unread.is_empty()
+    }
+
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         self.unread.iter().map(|(url, why)| {
             format!(
@@ -150,6 +161,20 @@ impl ObjectStores {
             self.read_locations(&mut search, &hub.name).await;
         }
         search.left_history(histories)
+    }
+
+    /// Like [`Self::survey`], with a sighting of `history` itself.
+    pub(super) async fn survey_inclusive(
+        &self,
+        url: &str,
+        histories: &Histories,
+        history: &History,
+    ) -> Survey {
+        let seen = owner_activity(histories, history).await.unwrap_or_default();
+        let mut survey = self.survey((url, histories, history), &seen, &[]).await;
+        let uploads = [(history.head().archive.clone(), seen.at.into())].into();
+        survey.sightings.push(sighting(&LocationSearch::new(url), url, (histories, history), &uploads));
+        survey
     }
 
     async fn read_locations(&self, search: &mut LocationSearch, hub: &str) -> Survey {

@@ -77,8 +77,8 @@ super::codes! { LINK_CODES
         "`outlast backup expire HUB --dry-run` shows why each archive is kept."
     }
     Warning HUB_NAME_REUSED "OL-6052" "two clusters have a task hub of this name" {
-        "Another cluster took the hub over, and a new hub was then created here under its name, perhaps by a client that still connects here."
+        "Another cluster took the hub over, and a new hub was then created here under its name, perhaps by a client that still connects here. Or release 0.1.0 let two clusters continue one hub."
         "They are separate hubs. Both accept writes, and neither sees the other's instances."
-        "Send clients and workers to the owner and delete this hub, or take the other back with the command that `outlast backup status HUB` prints."
+        "Send all clients and workers to one of them, and delete the other. The message has the command that restores the other's data here."
     }
 }
