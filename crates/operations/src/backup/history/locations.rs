@@ -245,11 +245,14 @@ impl ObjectStores {
                 {
                     return Ok(Settled::No);
                 }
-                // A hub in the same location would take the record for its own.
-                if url == view.backup.url && !catalog.owns(history) {
+                let is_own = record.incarnation == incarnation(view);
+                // A hub in the same location would take the record for its own, and release 0.1.0 reads only claims.
+                if (url == view.backup.url && !catalog.owns(history))
+                    || (history.head().is_derived && !is_own)
+                {
                     claim(view, history, &histories, &catalog).await?;
                 }
-                if record.incarnation == incarnation(view) && !is_linked(view, &catalog) {
+                if is_own && !is_linked(view, &catalog) {
                     is_saved &= self.end_missed_link(url, history).await?;
                 }
                 let mut history = history.clone();

@@ -12,6 +12,7 @@ use super::backup::STORE;
 use super::deployment::Deployment;
 use crate::backup::{instances, refused, run, start, words};
 use crate::server::Server;
+use crate::until::until_it_is;
 
 fn write_archive(archive: &Path) {
     let mut nodes = Deployment::new(1);
@@ -61,6 +62,88 @@ fn wait_until_superseded(server: &Server, hub: &str) {
     server.poll_json(&words(&format!("backup status {hub}")), |it| {
         it["hubs"][0]["freezes"].to_string().contains("superseded")
     });
+}
+
+/// Waits until a node warns that another cluster runs one of its hubs. Returns the command that reads the other's data.
+fn wait_for_duplicate(server: &Server) -> String {
+    let find = |status: &Value| {
+        let warning = status["warnings"].as_array()?.iter().find(|it| it["code"] == "OL-6052")?;
+        Some(warning["detail"].as_str()?.split('`').nth(1)?.strip_prefix("outlast ")?.to_owned())
+    };
+    find(&server.poll_json(&["status"], |it| find(it).is_some())).unwrap()
+}
+
+fn wait_for_no_duplicate(server: &Server) {
+    server.poll_json(&["status"], |it| !it["warnings"].to_string().contains("OL-6052"));
+}
+
+#[test]
+fn a_released_copy_warns_of_its_running_source_until_it_is_a_rehearsal() {
+    let mut nodes = unpack();
+    (0..2).for_each(|_| nodes.start());
+    let [source, copy] = &nodes.servers[..] else { unreachable!() };
+    write_and_back_up(source, "orders", "upgraded");
+    run(copy, &format!("{} --yes", wait_for_duplicate(copy)));
+    assert_eq!(instances(copy, "orders-other"), ["after", "before", "upgraded"]);
+    start(copy, "orders", "copied");
+
+    run(copy, &format!("hub restore orders --from {STORE}-second --replace --rehearsal --yes"));
+    run(copy, "hub thaw orders --yes");
+    wait_for_no_duplicate(copy);
+    write_and_back_up(source, "orders", "last");
+    assert!(!source.status()["warnings"].to_string().contains("OL-6052"));
+}
+
+#[test]
+fn a_released_takeover_warns_of_an_owner_that_cannot_read_its_location() {
+    let (mut source, mut rival) = (unpack(), unpack());
+    std::fs::remove_dir_all(source.scratch.join("store-third")).unwrap();
+    for name in ["n1", "store-second"] {
+        std::fs::remove_dir_all(rival.scratch.join(name)).unwrap();
+    }
+    std::fs::rename(rival.scratch.join("n3"), rival.scratch.join("n1")).unwrap();
+    std::os::unix::fs::symlink(source.scratch.join("store-second"), rival.scratch.join("store-second"))
+        .unwrap();
+    source.start();
+    rival.start();
+    let (source, rival) = (&source.servers[0], &rival.servers[0]);
+    write_and_back_up(source, "stock", "upgraded");
+    run(rival, &format!("{} --yes", wait_for_duplicate(rival)));
+    assert_eq!(instances(rival, "stock-other"), ["after", "before", "upgraded"]);
+    write_and_back_up(source, "stock", "unaffected");
+
+    run(source, "hub delete stock --yes");
+    wait_for_no_duplicate(rival);
+    write_and_back_up(rival, "stock", "owner");
+}
+
+#[test]
+fn a_forced_takeover_leaves_a_claim_where_the_released_binary_has_moved_the_backup() {
+    let mut nodes = unpack();
+    let (original, aside) = (nodes.scratch.join("n1"), nodes.scratch.join("aside"));
+    std::fs::rename(&original, &aside).unwrap();
+    std::fs::remove_dir_all(nodes.scratch.join("n2")).unwrap();
+    nodes.start();
+    let new = &nodes.servers[0];
+    let list = run(new, &format!("backup list orders --from {STORE}-second"));
+    let archive = list["history"][0]["archive"].as_str().unwrap();
+    run(new, &format!("hub restore orders --from {STORE}-first --as orders --yes"));
+    run(new, "hub thaw orders --yes --force");
+    // That release reads no history.
+    let claim = nodes.scratch.join(&format!("store-second/data/{archive}/superseded"));
+    until_it_is(|| claim.exists(), |exists| *exists);
+    write_and_back_up(new, "orders", "taken");
+
+    std::fs::rename(&aside, nodes.scratch.join("n2")).unwrap();
+    nodes.start();
+    let [new, source] = &nodes.servers[..] else { unreachable!() };
+    wait_until_superseded(source, "orders");
+    run(source, &format!("hub restore orders --from {STORE}-first --replace --no-preview --yes"));
+    run(source, "hub thaw orders --yes --force");
+    write_and_back_up(source, "orders", "back");
+    wait_until_superseded(new, "orders");
+    assert_eq!(instances(source, "orders"), ["back", "before", "taken"]);
+    write_and_back_up(source, "orders", "last");
 }
 
 #[test]
