@@ -108,7 +108,11 @@ impl Thaw {
             receipt = client.send(api::thaw_hub(name, &query)).await?;
         }
         output::show(&receipt, THAWED, global)?;
-        for why in receipt.blocker.iter().chain(&receipt.warnings) {
+        if let Some(why) = &receipt.blocker {
+            let label = if receipt.applied { "--force has overridden a warning" } else { "warning" };
+            global.hint(&format!("{label} about {name}: {}", cell::plain(why)));
+        }
+        for why in &receipt.warnings {
             global.hint(&format!("warning about {name}: {}", cell::plain(why)));
         }
         hint_dry_run(self.dry_run, global);

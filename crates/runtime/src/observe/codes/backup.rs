@@ -79,7 +79,7 @@ super::codes! { BACKUP_CODES
     Error HUB_SUPERSEDED "OL-6016" "another cluster has taken over the task hub" {
         "The hub's history in the backup store names a later owner: another cluster has taken it over, or this cluster runs on an old copy of its data."
         "The hub is frozen here permanently. Writes that it accepted after the restore point exist only here and in its archive."
-        "Send clients and workers to the owner, which `outlast backup list HUB --from URL` shows for the store that `outlast backup status HUB` names. If that cluster is gone, take the hub back with `outlast hub restore HUB --replace`."
+        "Send clients and workers to the owner; `outlast backup status HUB` prints the command that shows it. If that cluster is gone, take the hub back with `outlast hub restore HUB --replace`."
     }
     Error BACKUP_TASK_NOT_FOUND "OL-6017" "backup task not found" {
         "The task or restore plan has expired, its node has restarted, or it belongs to another node or caller."
