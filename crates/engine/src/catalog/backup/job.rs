@@ -67,6 +67,7 @@ pub struct Origin {
 
 /// The owner of a hub when its restore was planned.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of a stored message")]
 pub struct Takeover {
     /// The location of the hub's history.
     #[prost(string, tag = "1")]
