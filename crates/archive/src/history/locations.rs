@@ -62,9 +62,15 @@ impl OtherLocations {
     pub fn find<'a>(&self, url: &str, histories: &'a Histories) -> Vec<&'a History> {
         if let Some(origin) = self.hub.origin.as_ref().filter(|_| self.source_only.as_deref() == Some(url)) {
             // Release 0.1.0 restored another cluster's hub under its own name as a copy.
-            let has_arrived = origin.supersedes || origin.attested || self.hub.backup.link.is_some();
             let was_own = |it: &Record| self.search.clusters.contains(&it.cluster);
-            let continues = |it: &&History| has_arrived || it.at(self.hub.created).is_some_and(was_own);
+            let is_promotion =
+                |it: &Record| it.cause() == Cause::Promoted && it.lineage == origin.lineage && was_own(it);
+            let continues = |it: &&History| {
+                origin.supersedes
+                    || origin.attested
+                    || it.owners().any(is_promotion)
+                    || it.at(self.hub.created).is_some_and(was_own)
+            };
             return Vec::from_iter(histories.of_archive(&origin.archive).filter(continues));
         }
         let (mut found, own) = (self.search.find(url, histories), &self.hub.backup);

@@ -190,6 +190,16 @@ fn a_restored_hub_looks_at_its_source_only_if_it_continues_that_hub() {
         let search = OtherLocations::new(&restored, cluster, None);
         assert_eq!(search.find("a", &source).len(), expected, "{cluster} {supersedes} {created}");
     }
+
+    // A copy may have a standby of its own. Only the link's promotion continues the source.
+    let lineage = source.all[0].head().lineage;
+    for (cluster, lineage, expected) in [("z", lineage, 1), ("y", lineage, 0), ("z", lineage + 1, 0)] {
+        let origin = Origin { url: "a".into(), archive: "a1".into(), lineage, ..Default::default() };
+        let mut linked = HubView { origin: Some(origin), created: time(5), ..hub(cluster, "b", "b1") };
+        linked.backup.link = Some(Box::default());
+        let search = OtherLocations::new(&linked, cluster, None);
+        assert_eq!(search.find("a", &source).len(), expected, "{cluster} {lineage}");
+    }
 }
 
 #[test]
@@ -220,6 +230,9 @@ fn a_released_departure_ends_only_a_history_that_nobody_has_continued() {
         history(&[derived("x", Cause::Enabled, "a1", 1), derived("y", Cause::ClusterRestored, "a2", at)])
     };
     assert_eq!(departure.record(&taken(5), "x", time(500)), None, "the hub had been fenced");
+    let mut expired = taken(20);
+    expired.push(record("y", Cause::Expired, "a2", 1, 30));
+    assert_eq!(departure.record(&expired, "x", time(500)), None, "a later record would revive the archive");
     let mut later = taken(20);
     later.push(departure.record(&later, "x", time(500)).unwrap());
     assert!(later.is_written_by("a2") && later.head().is_derived);
