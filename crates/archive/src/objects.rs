@@ -256,6 +256,9 @@ pub struct ClusterRecovery {
     /// The last audit event that the recovered catalog shares with the lost one.
     #[prost(uint64, tag = "7")]
     pub audit_number: u64,
+    /// Whether it also expels nodes that no longer back up to this location. Release 0.1.0 did not set it.
+    #[prost(bool, tag = "8")]
+    pub reaches_former_users: bool,
 }
 
 impl ClusterRecovery {

@@ -1,7 +1,7 @@
 //! Tells returning nodes of a recovery through the backup stores, in case they cannot reach a survivor.
 //!
 //! Survivors write their receipt to the stores that they use. Every node polls for a receipt that expels it, in every
-//! location that the cluster has ever used: a survivor may have missed any later change.
+//! location that the cluster has ever backed up to: a survivor may have missed any later change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,8 +38,15 @@ enum Role {
     Current,
     /// The dead nodes may know no current location, so a survivor writes its receipt to this former one too.
     Fallback,
-    /// Only read, so that a rehearsal which is cut off from the current stores does not stop the real nodes.
+    /// Only read. That spares the real nodes if a rehearsal is cut off from the current stores only.
     Former,
+}
+
+impl Role {
+    /// Under release 0.1.0, a rehearsal could safely write its receipt to a location that the real nodes had left.
+    fn honours(self, receipt: &ClusterRecovery) -> bool {
+        self == Self::Current || receipt.reaches_former_users
+    }
 }
 
 /// Starts the job, which needs no catalog quorum and ends when the node is expelled. A standalone node has none.
@@ -50,7 +57,7 @@ pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
     let announcer = Announcer {
         stores: Arc::clone(stores),
         me,
-        receipt: dir.receipt().ok().flatten(),
+        receipt: dir.receipt().ok().flatten().map(|it| ClusterRecovery { reaches_former_users: true, ..it }),
         named: Named::new(),
         due: BTreeMap::new(),
     };
@@ -108,13 +115,14 @@ impl Announcer {
     async fn exchange(&self, url: &str, role: Role) -> Result<bool, OperationError> {
         let (bucket, cluster) = (self.stores.bucket(url)?, self.me.cluster.to_string());
         let stored = bucket.recovery(&cluster).await?;
-        let is_newer = |own: &&ClusterRecovery| stored.as_ref().is_none_or(|it| it.lineage < own.lineage);
+        let rank = |it: &ClusterRecovery| (it.lineage, it.reaches_former_users);
+        let is_newer = |own: &&ClusterRecovery| stored.as_ref().is_none_or(|it| rank(it) < rank(own));
         let Some(own) = self.receipt.as_ref().filter(is_newer) else {
-            return Ok(stored.is_some_and(|it| it.expels(self.me.node.0)));
+            return Ok(stored.is_some_and(|it| role.honours(&it) && it.expels(self.me.node.0)));
         };
         let is_written = match role {
             Role::Current => true,
-            // Not to the source of a restore, nor to a location that the operator has emptied.
+            // Not to a location that the operator has emptied.
             Role::Fallback => !bucket.catalogs(Some(&own.backup_cluster)).await?.is_empty(),
             Role::Former => false,
         };
@@ -180,5 +188,14 @@ mod tests {
             .map(|current| former_role(&current.into_iter().collect(), &named, Some(at(2))));
         assert_eq!(roles, [Role::Fallback, Role::Fallback, Role::Former, Role::Former]);
         assert_eq!(former_role(&BTreeSet::new(), &named, None), Role::Former);
+    }
+
+    #[test]
+    fn a_receipt_of_the_last_release_counts_only_in_a_current_location() {
+        let roles = [Role::Current, Role::Fallback, Role::Former];
+        let released = ClusterRecovery::default();
+        assert_eq!(roles.map(|it| it.honours(&released)), [true, false, false]);
+        let receipt = ClusterRecovery { reaches_former_users: true, ..released };
+        assert_eq!(roles.map(|it| it.honours(&receipt)), [true; 3]);
     }
 }

@@ -205,6 +205,7 @@ impl Planner<'_> {
             backup_cluster: catalog.run(|rows| catalog::backup::backups(rows))?.cluster,
             // Without the plan's own events, whose numbers the lost catalog may have used.
             audit_number: self.old.layout.cluster_settings.audit_head.map_or(0, |last| last.number),
+            reaches_former_users: true,
         };
         let credentials = QueryResult::Credentials(catalog.run(|rows| catalog::credentials(rows))?);
         Ok(Plan {
@@ -229,11 +230,7 @@ impl Planner<'_> {
             !self.dead.is_empty(),
             "the dead nodes must never run again: together they could accept writes that this cluster never sees",
         );
-        warn(
-            !self.dead.is_empty()
-                && new.hubs.iter().all(|it| !it.backup.is_enabled() && it.former_locations.is_empty()),
-            "the survivors know no backup of any task hub. If one was enabled since their last contact, it may have later writes, and it cannot stop a dead node that returns until you restore from it: after the restart, run `outlast hub restore HUB --from URL --replace`",
-        );
+        warn(!self.dead.is_empty() && knows_no_backup(new), NO_BACKUP_KNOWN);
         warn(
             true,
             "not brought back: writes that only the dead nodes had or queued, and possibly the latest admin changes, including revocations; review `outlast credential list` afterwards",
@@ -297,4 +294,12 @@ impl Planner<'_> {
         warnings.extend(self.request.abandon.iter().map(abandoned));
         warnings
     }
+}
+
+const NO_BACKUP_KNOWN: &str = "the survivors know no backup of any task hub. If one was enabled since their last \
+    contact, it may have later writes, and it cannot stop a dead node that returns until you restore from it: after the \
+    restart, run `outlast hub restore HUB --from URL --replace`";
+
+fn knows_no_backup(layout: &Layout) -> bool {
+    layout.hubs.iter().all(|it| !it.backup.is_enabled() && it.former_locations.is_empty())
 }

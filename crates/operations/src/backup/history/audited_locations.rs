@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use archive::history::Departure;
 use engine::catalog::{AdminOp, AuditEventView, HubView, Outcome, drills};
+use engine::partition::maintenance::FROZEN_RESTORED;
 use engine::time::Timestamp;
 use procedures::OperationError;
 use tokio::sync::MutexGuard;
@@ -15,13 +16,15 @@ use crate::backup::ObjectStores;
 const PAGE: usize = 500;
 
 /// The operations whose events tell where a hub is backed up.
-const OPERATIONS: [AdminOp; 8] = [
+const OPERATIONS: [AdminOp; 10] = [
     AdminOp::CreateHub,
     AdminOp::RestoreCluster,
     AdminOp::RestoreHub,
     AdminOp::ReplaceHub,
     AdminOp::CreateLink,
     AdminOp::RelocateLink,
+    AdminOp::PromoteStandby,
+    AdminOp::ThawHub,
     AdminOp::EnableBackup,
     AdminOp::DisableBackup,
 ];
@@ -38,7 +41,7 @@ pub(in crate::backup) struct AuditedLocations {
     hubs: BTreeMap<String, Locations>,
     /// Those of earlier hubs of each name.
     ended: Vec<Departure>,
-    /// When a backup, a restore or a link first named each location.
+    /// When the cluster first backed up to each location. Those that it has only read are left out.
     named: BTreeMap<String, Timestamp>,
 }
 
@@ -48,7 +51,9 @@ struct Locations {
     current: Option<String>,
     /// The last from each location, oldest first.
     departures: Vec<Departure>,
-    /// The archives from which it was restored, each with its location.
+    /// The location and archive of its last restore, until the thaw.
+    restored: Option<(String, String)>,
+    /// Those of the restores that were thawed without a takeover.
     sources: BTreeSet<(String, String)>,
 }
 
@@ -57,6 +62,17 @@ impl Locations {
         if self.current.is_none() && !default.is_empty() {
             self.current = Some(default.to_owned());
         }
+    }
+
+    /// Returns the hub's backup location if the thaw is a takeover, which gives it one.
+    fn thaw(&mut self, detail: &str) -> Option<String> {
+        let (reasons, rest) = detail.split_once(';')?;
+        let (url, archive) = self.restored.take_if(|_| reasons.split(',').any(|it| it == FROZEN_RESTORED))?;
+        if rest.contains("source cluster attested dead") {
+            return self.current.clone().filter(|it| !it.is_empty()).or(Some(url));
+        }
+        self.sources.insert((url, archive));
+        None
     }
 
     fn change(&mut self, url: &str, event: &AuditEventView) {
@@ -78,8 +94,8 @@ fn parse(operation: AdminOp, detail: &str) -> (&str, Option<&str>) {
             (url, rest.split_whitespace().next())
         }
         AdminOp::EnableBackup => (detail.rsplit_once(" keep ").unwrap_or_default().0, None),
-        AdminOp::CreateHub | AdminOp::RestoreCluster => ("", None),
-        _ => (detail, None),
+        AdminOp::CreateLink | AdminOp::RelocateLink | AdminOp::DisableBackup => (detail, None),
+        _ => ("", None),
     }
 }
 
@@ -89,14 +105,15 @@ impl AuditedLocations {
         let operation = OPERATIONS.into_iter().find(|it| it.rules().verb == event.verb);
         let Some(operation) = operation.filter(|_| event.outcome == Outcome::Done) else { return };
         let (named, archive) = parse(operation, &event.detail);
-        if !named.is_empty() && !drills::is_scratch_name(&event.on) {
-            self.named.entry(named.to_owned()).or_insert(event.at);
+        self.note_use(operation, named, event);
+        if matches!(operation, AdminOp::RelocateLink | AdminOp::PromoteStandby | AdminOp::ThawHub) {
+            return;
         }
-        if !matches!(operation, AdminOp::RestoreHub | AdminOp::ReplaceHub | AdminOp::RelocateLink) {
+        if !matches!(operation, AdminOp::RestoreHub | AdminOp::ReplaceHub) {
             self.cluster_source = (operation == AdminOp::RestoreCluster).then(String::new);
         }
         let url = match operation {
-            AdminOp::RestoreCluster | AdminOp::RelocateLink => return,
+            AdminOp::RestoreCluster => return,
             AdminOp::RestoreHub | AdminOp::ReplaceHub => self.location_after_restore(named.to_owned()),
             AdminOp::CreateHub => None,
             _ => Some(named.to_owned()),
@@ -111,12 +128,28 @@ impl AuditedLocations {
             AdminOp::ReplaceHub => hub.current = url.or(hub.current.take()),
             _ => {
                 self.ended.append(&mut hub.departures);
-                hub.sources.clear();
+                (hub.restored, hub.sources) = (None, BTreeSet::new());
                 hub.current = url;
                 hub.inherit(&self.default);
             }
         }
-        hub.sources.extend(archive.map(|it| (named.to_owned(), it.to_owned())));
+        if let Some(archive) = archive {
+            hub.restored = Some((named.to_owned(), archive.to_owned()));
+        }
+    }
+
+    /// Notes the location to which an operation makes the cluster back up. A drill erases its location.
+    fn note_use(&mut self, operation: AdminOp, named: &str, event: &AuditEventView) {
+        let hub = self.hubs.get_mut(&event.on);
+        let url = match operation {
+            AdminOp::EnableBackup | AdminOp::RelocateLink => Some(named.to_owned()),
+            AdminOp::PromoteStandby => hub.and_then(|it| it.current.clone()),
+            AdminOp::ThawHub => hub.and_then(|it| it.thaw(&event.detail)),
+            _ => None,
+        };
+        if let Some(url) = url.filter(|it| !it.is_empty() && !drills::is_scratch_name(&event.on)) {
+            self.named.entry(url).or_insert(event.at);
+        }
     }
 
     /// A hub is backed up to its source only as part of a cluster restore.
@@ -135,9 +168,14 @@ impl AuditedLocations {
         last.into_values().filter(|it| !drills::is_scratch_name(&it.hub)).cloned().collect()
     }
 
-    /// The locations and archives from which the hub of this name has been restored.
+    /// The locations and archives from which the hub of this name has been restored without a takeover.
     pub(super) fn sources(&self, hub: &str) -> BTreeSet<(String, String)> {
         self.hubs.get(hub).map(|it| it.sources.clone()).unwrap_or_default()
+    }
+
+    /// Whether the last restore of this name has not been thawed, so that [`Self::sources`] may still grow.
+    pub(super) fn awaits_thaw(&self, hub: &str) -> bool {
+        self.hubs.get(hub).is_some_and(|it| it.restored.is_some())
     }
 
     /// Puts the former locations that the catalog has not kept before those that it has.
@@ -163,7 +201,7 @@ impl ObjectStores {
         }
     }
 
-    /// Every location that the cluster has used or restored from, and when it first did.
+    /// Every location that the cluster has backed up to, and when it first did.
     pub(crate) async fn named_locations(&self) -> Result<BTreeMap<String, Timestamp>, OperationError> {
         Ok(self.audited_locations().await?.named.clone())
     }
@@ -235,15 +273,42 @@ mod tests {
         }
     }
 
+    const COPY: &str = "thaw-hub orders manual,restored;0 partitions under-replicated";
+    const TAKEOVER: &str = "thaw-hub orders restored;source cluster attested dead";
+
     #[test]
-    fn locations_outlive_their_hubs_and_sources_outlive_a_replacement() {
-        let audited = audited(
-            "enable-backup * a keep 7d; restore-hub orders b archive 1 at latest; create-link bills c; \
-             relocate-link bills d; !enable-backup orders x keep 7d; replace-hub orders a archive 2 at 5m ago; \
-             restore-hub stock e archive 3 at latest; remove-hub stock; create-hub stock; disable-backup orders",
-        );
-        assert_eq!(Vec::from_iter(audited.named.keys()), ["a", "b", "c", "d", "e"]);
-        let sources = [("a", "2"), ("b", "1")].map(|(url, archive)| (url.to_owned(), archive.to_owned()));
-        assert_eq!((audited.sources("orders"), audited.sources("stock")), (sources.into(), [].into()));
+    fn only_locations_that_the_cluster_has_backed_up_to_are_named() {
+        let (restore, enable) =
+            ("restore-hub orders a archive 1 at latest", "enable-backup orders b keep 7d");
+        for (events, expected) in [
+            (format!("create-hub orders; {enable}; remove-hub orders; create-hub orders"), "b"),
+            (format!("{restore}; {COPY}; !{enable}; create-link bills c"), ""),
+            (format!("restore-cluster 1; {restore}; {COPY}"), ""),
+            (format!("{restore}; {TAKEOVER}"), "a"),
+            (format!("enable-backup * c keep 7d; restore-cluster 1; {restore}; {TAKEOVER}"), "a c"),
+            (format!("{enable}; replace-hub orders a archive 1 at latest; {TAKEOVER}"), "b"),
+            (
+                "create-link orders a; promote-standby orders lineage 2; relocate-link orders b".to_owned(),
+                "a b",
+            ),
+        ] {
+            assert_eq!(Vec::from_iter(audited(&events).named.into_keys()).join(" "), expected, "{events}");
+        }
+    }
+
+    #[test]
+    fn a_source_counts_once_its_copy_is_thawed() {
+        let (restore, replace) =
+            ("restore-hub orders a archive 1 at latest", "replace-hub orders b archive 2 at 5m ago");
+        for (events, expected) in [
+            (format!("{restore}; {COPY}; {replace}; {COPY}"), "a1 b2"),
+            (format!("{restore}; {replace}; {COPY}"), "b2"),
+            (format!("{replace}; thaw-hub orders restore-4;0 partitions under-replicated"), ""),
+            (format!("{restore}; {TAKEOVER}"), ""),
+            (format!("{restore}; {COPY}; create-hub orders"), ""),
+        ] {
+            let sources = audited(&events).sources("orders").into_iter().map(|(url, archive)| url + &archive);
+            assert_eq!(Vec::from_iter(sources).join(" "), expected, "{events}");
+        }
     }
 }
