@@ -10,7 +10,7 @@ use archive::history::{Histories, History};
 use engine::catalog::HubView;
 use engine::id::HubId;
 use engine::time::Timestamp;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::OperationError;
 use runtime::observe::codes;
@@ -23,6 +23,10 @@ use crate::backup::{BackupService, LOCATION_WAIT, ObjectStores, awaits_takeover,
 
 /// After this many checks without an upload, the other cluster counts as stopped. An idle one uploads once per check.
 const SILENT_CHECKS: u32 = 3;
+/// Rounds between two checks after that. The history of a lost cluster never ends.
+const QUIET_ROUNDS: u32 = 10;
+/// Hubs that are checked at once.
+const CHECKS_MAX: usize = 8;
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     let spec = JobSpec::on_leader("backup duplicates").when(is_in_use);
@@ -38,6 +42,8 @@ struct DuplicateCheck {
 struct Watch {
     /// No other history of the hub is open, so it needs no further check.
     is_alone: bool,
+    /// Rounds since another cluster was seen to run.
+    quiet: u32,
     /// By archive of another cluster.
     uploads: BTreeMap<String, Uploads>,
     finding: Option<BackupReporter>,
@@ -58,6 +64,12 @@ struct Others {
 }
 
 impl Watch {
+    /// Counts a round, and returns whether it checks this hub.
+    fn next_round(&mut self) -> bool {
+        self.quiet += 1;
+        !self.is_alone && (self.quiet <= SILENT_CHECKS || self.quiet.is_multiple_of(QUIET_ROUNDS))
+    }
+
     /// Notes another check of an archive, and returns whether its cluster runs. That compares no clocks.
     fn is_running(&mut self, archive: &str, last: Timestamp) -> bool {
         let uploads =
@@ -76,7 +88,12 @@ impl Watch {
         };
         self.is_alone = others.open.is_empty() && !others.is_partial;
         others.open.retain(|it| self.is_running(&it.last.archive, it.uploaded));
-        let Some(other) = others.open.first() else { return self.finding = None };
+        let Some(other) = others.open.first() else {
+            // One failed read does not clear the warning.
+            self.finding.take_if(|_| !others.is_partial || self.quiet >= SILENT_CHECKS);
+            return;
+        };
+        self.quiet = 0;
         let (code, name) = (&codes::HUB_NAME_REUSED, &view.name);
         let cause = format!(
             "release 0.1.0 let {name:?} continue in two clusters, and the other one uploads to {}; delete one of the \
@@ -100,11 +117,16 @@ impl Job for DuplicateCheck {
             };
             let views = BTreeMap::from_iter(layout.hubs.iter().filter(is_watched).map(|it| (it.id, it)));
             self.hubs = views.keys().map(|id| (*id, self.hubs.remove(id).unwrap_or_default())).collect();
+            let mut checks = Vec::new();
             for (watch, view) in self.hubs.values_mut().zip(views.into_values()) {
-                if !watch.is_alone {
-                    watch.check(service, view).await;
+                if watch.next_round() {
+                    checks.push(watch.check(service, view));
+                }
+                if checks.len() == CHECKS_MAX {
+                    join_all(std::mem::take(&mut checks)).await;
                 }
             }
+            join_all(checks).await;
             Ok(Next::Pause(service.node.config().backup.interval * CHECK_INTERVALS))
         })
     }
@@ -133,8 +155,9 @@ impl ObjectStores {
 
     /// Follows the histories of release 0.1.0 in the hub's own locations and in those that it was restored from.
     async fn other_writers(&self, view: &HubView) -> Result<Others, OperationError> {
-        let (catalog, sources) =
-            (self.local_catalog().await?, self.audited_locations().await?.sources(&view.name));
+        let (catalog, audited) = (self.local_catalog().await?, self.audited_locations().await?);
+        let (sources, mut is_partial) = (audited.sources(&view.name), audited.awaits_thaw(&view.name));
+        drop(audited);
         let own = catalog.hubs.iter().filter(|it| it.id == view.id);
         let own = own.flat_map(|it| it.former_locations.iter().chain([&it.backup.url]));
         let urls = BTreeSet::from_iter(own.chain(sources.iter().map(|it| &it.0)).filter(|it| !it.is_empty()));
@@ -144,7 +167,7 @@ impl ObjectStores {
                 && (history.involves(&catalog.backups.cluster)
                     || archives.any(|it| history.founding(it).is_some()))
         };
-        let (mut open, mut is_partial) = (BTreeMap::new(), false);
+        let mut open = BTreeMap::new();
         for url in urls {
             let read = Box::pin(self.released_histories(url, &view.name, &sources));
             let Ok(Ok(histories)) = tokio::time::timeout(LOCATION_WAIT, read).await else {
@@ -183,5 +206,11 @@ mod tests {
         let running = [5, 5, 6, 6, 0, 6, 6, 7]
             .map(|seconds| watch.is_running("a", Timestamp::ZERO.plus(Duration::from_secs(seconds))));
         assert_eq!(running, [false, false, true, true, true, false, false, true]);
+    }
+
+    #[test]
+    fn a_silent_cluster_is_checked_less_often() {
+        let mut watch = Watch::default();
+        assert_eq!(Vec::from_iter((1..=25).filter(|_| watch.next_round())), [1, 2, 3, 10, 20]);
     }
 }
