@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use archive::history::Record;
+use archive::history::{Cause, Record};
 use archive::stage::salvage::LOG_END;
 use engine::time::Timestamp;
 
@@ -98,8 +98,7 @@ impl Ancestry {
         if archive::mutants::active("replay-reads-one-archive") {
             return Some(vec![Span::rest(parent, reach(&kept, parent))]);
         }
-        let mut earlier =
-            self.0[..event].iter().filter(|it| it.cause() != archive::history::Cause::Abandoned);
+        let mut earlier = self.0[..event].iter().filter(|it| it.cause() != Cause::Abandoned);
         let before = earlier.rfind(|it| !unused.contains(&it.archive));
         // An archive without a known parent may be the hub's own, from before its backup was enabled again.
         let before =
@@ -127,6 +126,47 @@ impl Ancestry {
         let mut later = self.0.iter().skip_while(|it| it.archive != archive);
         kept.iter().any(|it| it.archive == archive)
             || !later.any(|it| it.is_derived && kept.iter().any(|span| span.archive == it.archive))
+    }
+
+    /// The first archive whose discarded requests a receipt lists, if its window begins in `first`.
+    ///
+    /// A cluster that takes a hub back also gives up what it had accepted after it lost the hub.
+    pub(super) fn first_affected<'a>(&'a self, first: &'a str, current: &str) -> &'a str {
+        let kept = self.leading_to(current);
+        let mut founders = kept.iter().rev().filter_map(|it| self.position(&it.archive));
+        let event =
+            founders.find(|at| !self.0[*at].cut.is_empty()).filter(|at| self.0[*at].cause().is_takeover());
+        let is_own =
+            |at: usize, it: &Record| it.cluster == self.0[at].cluster && it.cause() != Cause::Abandoned;
+        let replaced = event.and_then(|at| self.0[..at].iter().rposition(|it| is_own(at, it)));
+        replaced.filter(|at| Some(*at) < self.position(first)).map_or(first, |at| &self.0[at].archive)
+    }
+
+    /// A record that makes `root` a child of the last of these archives that it descends from. `root` is among `others`,
+    /// in another location. No record names the archive from which a backup has moved.
+    pub(super) fn connect(&self, root: &str, others: &Self) -> Option<Record> {
+        let child = |parent: &str| Record {
+            archive: root.to_owned(),
+            parent: parent.to_owned(),
+            ..Record::default()
+        };
+        for span in others.leading_to(root).iter().rev() {
+            let record = &others.0[others.position(&span.archive)?];
+            let is_same_hub = |it: &Record| match it.is_derived || record.is_derived {
+                true => it.cluster == record.cluster && it.lineage == record.lineage,
+                false => it.incarnation == record.incarnation,
+            };
+            let mut earlier =
+                self.0.iter().filter(|it| it.cause() != Cause::Abandoned && it.time() <= record.time());
+            if let Some(left) = earlier.rfind(|it| is_same_hub(it)) {
+                return Some(child(&left.archive));
+            }
+            if self.position(&record.parent).is_some() {
+                let (cut, recovered) = (record.cut.clone(), record.recovered.clone());
+                return Some(Record { cut, recovered, ..child(&record.parent) });
+            }
+        }
+        None
     }
 
     /// The archives from `first` on, without what `covered` reaches.
@@ -173,5 +213,55 @@ mod tests {
         let window = ancestry.rolled_back("c", &[]).unwrap();
         assert_eq!(ranges(&window, 0), [("b", LOG_END, LOG_END)]);
         assert_eq!(ranges(&window, 1), [("b", 30, LOG_END)]);
+    }
+
+    #[test]
+    fn a_take_back_lists_what_its_cluster_accepted_after_the_takeover() {
+        let of = |cluster: &str, cause: Cause, record| Record {
+            cluster: cluster.into(),
+            cause: cause.into(),
+            ..record
+        };
+        let mut ancestry = Ancestry(vec![
+            of("x", Cause::Enabled, restored("a", "", 0)),
+            of("y", Cause::TakenOver, restored("b", "a", 20)),
+            of("x", Cause::TakenOver, restored("c", "b", 30)),
+        ]);
+        assert_eq!((ancestry.first_affected("a", "b"), ancestry.first_affected("b", "c")), ("a", "a"));
+        ancestry.0[2].cluster = "z".to_owned();
+        assert_eq!(ancestry.first_affected("b", "c"), "b");
+    }
+
+    #[test]
+    fn an_archive_in_another_location_contains_what_preceded_the_move() {
+        let of = |hub: &str, second, record| Record {
+            incarnation: hub.into(),
+            at: Timestamp::new(second, 0).into(),
+            ..record
+        };
+        let here = || {
+            let returned = Record { parent: "a".to_owned(), ..restored("b", "", 0) };
+            Ancestry(vec![
+                of("x", 1, restored("a", "", 0)),
+                of("x", 5, returned),
+                of("z", 9, restored("c", "n", 40)),
+            ])
+        };
+        let moved = of("x", 2, restored("m", "", 0));
+        for (last, expected) in [
+            (of("y", 3, restored("n", "m", 30)), vec![("n", 40, LOG_END), ("b", 0, LOG_END)]),
+            (
+                of("y", 3, restored("n", "a", 10)),
+                vec![("n", 40, LOG_END), ("a", 10, LOG_END), ("b", 0, LOG_END)],
+            ),
+            (
+                of("y", 3, restored("n", "", 0)),
+                vec![("n", 40, LOG_END), ("a", 0, LOG_END), ("b", 0, LOG_END)],
+            ),
+        ] {
+            let mut ancestry = here();
+            ancestry.0.extend(here().connect("n", &Ancestry(vec![moved.clone(), last])));
+            assert_eq!(ranges(&ancestry.rolled_back("c", &[]).unwrap(), 0), expected);
+        }
     }
 }

@@ -25,7 +25,7 @@ use procedures::OperationError;
 
 use super::ancestry::{Ancestry, Bound, Span};
 use crate::backup::caveats::Caveats;
-use crate::backup::{BackupService, manage};
+use crate::backup::{BackupService, LOCATION_WAIT, manage};
 
 /// How long a running hub has to upload its pending entries.
 const FLUSH_WAIT: Duration = Duration::from_secs(30);
@@ -149,8 +149,28 @@ impl BackupService {
         }
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
-        let (meter, ancestry) = (Arc::clone(meter), Ancestry(records));
+        let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
+        let connection = Box::pin(self.connect_source(name, &ancestry, &current, &hubs)).await;
+        ancestry.0.extend(connection);
         Ok(HubLog { service: self, meter, url, hubs, restores, ancestry, current })
+    }
+
+    /// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
+    async fn connect_source(
+        &self,
+        name: &str,
+        ancestry: &Ancestry,
+        current: &str,
+        hubs: &[HubView],
+    ) -> Option<Record> {
+        let root = ancestry.leading_to(current).swap_remove(0).archive;
+        if ancestry.0.len() == 1 || ancestry.0.iter().any(|it| it.archive == root) {
+            return None;
+        }
+        let origin = hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == root))?;
+        let histories =
+            tokio::time::timeout(LOCATION_WAIT, self.stores.histories(&origin.url, name)).await.ok()?.ok()?;
+        ancestry.connect(&root, &Ancestry(founding_records(&histories.of_archive(&root)?.records)))
     }
 }
 

@@ -301,7 +301,8 @@ async fn left_out(
     window: &[Span],
 ) -> Result<Vec<DiscardedBranch>, OperationError> {
     let (covered, mut branches) = ([window, &log.ancestry.leading_to(&log.current)].concat(), Vec::new());
-    for span in log.ancestry.beyond(&window[0].archive, &covered) {
+    let first = log.ancestry.first_affected(&window[0].archive, &log.current);
+    for span in log.ancestry.beyond(first, &covered) {
         let (tally, coverage) = log.read(std::slice::from_ref(&span), None, Tally::default()).await?;
         let requests = coverage.unknown.is_empty().then_some(tally.requests);
         let (hub, archive) = (&request.selector.hub, api::shell_word(&span.archive));

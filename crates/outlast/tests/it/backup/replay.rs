@@ -39,6 +39,43 @@ fn a_replay_follows_two_restores_and_accounts_for_everything_else() {
 }
 
 #[test]
+fn a_replay_after_a_take_back_lists_what_the_cluster_accepted_after_it_lost_the_hub() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let other = Server::start_with(&scratch.join("other"), FREQUENT);
+    run(&other, &format!("cluster restore --from {} --yes", file_url(&store)));
+    start(&server, "orders", "late");
+    run(&other, "hub thaw orders --yes --force");
+    create(&other, "orders");
+    wait_for_problem(&server, &json!("OL-6016"));
+    run(&server, "hub restore orders --replace --no-preview --yes");
+    run(&server, "hub thaw orders --yes --force");
+    create(&server, "orders");
+
+    let receipt = run(&server, "backup replay orders --dry-run");
+    assert_eq!(receipt["left_out"][0]["requests"], 1, "{receipt}");
+    run_remedy(&server, &receipt["left_out"][0]);
+    assert_eq!(instances(&server, "orders"), ["first", "late"]);
+}
+
+#[test]
+fn a_replay_after_a_restore_from_another_location_skips_what_preceded_the_move() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let (first, second) = (file_url(&store), file_url(&scratch.join("second")));
+    start(&server, "orders", "before");
+    create(&server, "orders");
+    for (url, id) in [(&second, "moved"), (&first, "returned")] {
+        run(&server, &format!("backup enable orders --to {url}"));
+        create(&server, "orders");
+        start(&server, "orders", id);
+        create(&server, "orders");
+    }
+    run(&server, &format!("hub restore orders --from {second} --replace --no-preview --yes"));
+    run(&server, "hub thaw orders --yes");
+    assert_eq!(instances(&server, "orders"), ["before", "first", "moved"]);
+    assert_eq!(field(&run(&server, "backup replay orders --dry-run")["commands"], "id"), ["returned"]);
+}
+
+#[test]
 fn a_replay_of_an_archive_without_its_end_submits_the_rest_and_fails() {
     let BackedUp { server, store, first, scratch: _scratch } = BackedUp::start(1, FREQUENT);
     start(&server, "orders", "uploaded");
