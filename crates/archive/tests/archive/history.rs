@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use archive::fork::Position;
 use archive::history::{Cause, Histories, History, LocationSearch, Record, expiry_time};
-use archive::objects::{CatalogHub, CatalogSnapshot, Claim, ClusterRecovery, Descriptor};
+use archive::objects::{CatalogHub, CatalogSnapshot, Claim, ClusterRecovery, Descriptor, Head};
 use engine::catalog::CreateHub;
 
 use crate::support::{MemoryStore, Objects, time, wait};
@@ -87,6 +87,22 @@ fn an_archive_is_replaced_by_the_next_owner_or_from_its_start_if_it_was_abandone
     assert!(append(&store, load(&store, "a1"), "c1", Cause::Detached, 60));
     let replaced = ["a1", "b1", "c1", "c2"].map(|id| load(&store, "a1").replaced_at(id));
     assert_eq!(replaced, [Some(time(20)), Some(time(40)), None, Some(time(50))]);
+}
+
+#[test]
+fn only_a_claim_or_an_upgrade_stops_a_released_writer_after_a_departure() {
+    let store = released();
+    let (archive, _) = wait(store.bucket().open("c1")).unwrap();
+    let ignores_end = |frontier| {
+        wait(archive::writer::put_head(&archive, 0, Head { frontier, ..Head::default() })).unwrap();
+        let histories = wait(Histories::load(&store.bucket(), "orders")).unwrap();
+        wait(histories.may_ignore_end(histories.of_archive("c1").unwrap())).unwrap()
+    };
+    assert!(!ignores_end(None), "the history has not ended");
+    assert!(append(&store, load(&store, "c1"), "c1", Cause::Detached, 60));
+    assert_eq!([None, Some(Default::default())].map(ignores_end), [true, false]);
+    claim(&store, "c1", "hash", 70);
+    assert!(!ignores_end(None));
 }
 
 #[test]

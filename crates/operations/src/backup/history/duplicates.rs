@@ -178,7 +178,14 @@ impl ObjectStores {
             for history in related {
                 let survey = Box::pin(self.survey_inclusive(url, &histories, history)).await;
                 is_partial |= !survey.is_complete();
-                open.extend(survey.into_open(&catalog.hubs).map(|it| (it.last.archive.clone(), it)));
+                let ignores_end = histories.may_ignore_end(history).await;
+                is_partial |= ignores_end.is_err();
+                let unaware = ignores_end.is_ok_and(|it| it).then_some(&history.head().archive);
+                for other in survey.into_foreign(&catalog.hubs) {
+                    if !other.last.cause().is_end() || unaware == Some(&other.last.archive) {
+                        open.insert(other.last.archive.clone(), other);
+                    }
+                }
             }
         }
         if open.is_empty() {

@@ -79,10 +79,9 @@ impl Survey {
         live.find(|it| it.records.iter().any(|it| it.cause().is_transfer() && it.lineage >= lineage))
     }
 
-    /// The histories that have not ended, in archives that none of `hubs` writes.
-    pub(super) fn into_open(self, hubs: &[HubView]) -> impl Iterator<Item = Sighting> {
-        let is_foreign = |last: &Record| hubs.iter().all(|it| it.backup.archive != last.archive);
-        self.sightings.into_iter().filter(move |it| !it.last.cause().is_end() && is_foreign(&it.last))
+    /// The histories whose last archive none of `hubs` writes.
+    pub(super) fn into_foreign(self, hubs: &[HubView]) -> impl Iterator<Item = Sighting> {
+        self.sightings.into_iter().filter(|it| hubs.iter().all(|hub| hub.backup.archive != it.last.archive))
     }
 
     /// Whether every location has answered.
