@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use archive::objects::ClusterRecovery;
 use control::Layout;
+use engine::catalog::backup::TAKEOVER_SINCE;
 use engine::catalog::recovery::{Founded, RecoveryJob, Trigger, recoveries};
 use engine::catalog::refound::{self, LINEAGE_LEAP, Refounding};
 use engine::catalog::{
@@ -230,7 +231,7 @@ impl Planner<'_> {
             !self.dead.is_empty(),
             "the dead nodes must never run again: together they could accept writes that this cluster never sees",
         );
-        warn(!self.dead.is_empty() && knows_no_backup(new), NO_BACKUP_KNOWN);
+        backup_warning(new, version).into_iter().for_each(|text| warn(!self.dead.is_empty(), text));
         warn(
             true,
             "not brought back: writes that only the dead nodes had or queued, and possibly the latest admin changes, including revocations; review `outlast credential list` afterwards",
@@ -296,10 +297,14 @@ impl Planner<'_> {
     }
 }
 
-const NO_BACKUP_KNOWN: &str = "the survivors know no backup of any task hub. If one was enabled since their last \
-    contact, it may have later writes, and it cannot stop a dead node that returns until you restore from it: after the \
-    restart, run `outlast hub restore HUB --from URL --replace`";
-
-fn knows_no_backup(layout: &Layout) -> bool {
-    layout.hubs.iter().all(|it| !it.backup.is_enabled() && it.former_locations.is_empty())
+/// What the comparison with the backup stores cannot show. `version` is the cluster version before the recovery.
+fn backup_warning(layout: &Layout, version: u32) -> Option<&'static str> {
+    if layout.hubs.iter().all(|it| !it.backup.is_enabled() && it.former_locations.is_empty()) {
+        return Some(
+            "the survivors know no backup of any task hub. If one was enabled since their last contact, it may have later writes, and it cannot stop a dead node that returns until you restore from it: after the restart, run `outlast hub restore HUB --from URL --replace`",
+        );
+    }
+    (version < TAKEOVER_SINCE).then_some(
+        "release 0.1.0 did not record moves. If a backup has moved since the survivors' last contact, its new location has later writes: after the restart, run `outlast hub restore HUB --from URL --replace`",
+    )
 }

@@ -125,7 +125,7 @@ pub(super) async fn list(
         let mut line = format!("{at} {cause}: archive {archive} of cluster {cluster}");
         line.extend(parent.as_ref().map(|it| format!(", from {it}")));
         line.extend(restored_to.as_ref().map(|it| format!(" at {it}")));
-        line.extend(moved_to.as_ref().map(|it| format!(", moved to {it}")));
+        line.extend(moved_to.as_ref().map(|it| format!(", continues in {it}")));
         global.hint(&cell::plain(&line));
     }
     if rows.is_empty() {

@@ -15,7 +15,8 @@ use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
 use crate::backup::{BackupService, awaits_takeover, status};
 
 const UNRECORDED_MOVES: &str = "Release 0.1.0 began this backup, and did not record moves. If the hub has used several \
-    locations, restore only from the one with its latest writes: takeovers from two of them may not stop each other.";
+    locations, restore only from the one with its latest writes: takeovers from two of them may not stop each other, and \
+    a source that has moved its backup may run until it is upgraded.";
 
 fn highest_lineage(history: &History) -> u64 {
     history.records.iter().map(|it| it.lineage).max().unwrap_or(0)
