@@ -171,7 +171,7 @@ fn founded(line: &Line<'_>) -> (CreateHub, Origin, AdoptLineage) {
         archive,
         seen: Activity { indexes: vec![9], ..Activity::default() },
         of_cluster: line.value("cluster") == "yes",
-        has_survived: false,
+        has_survived: line.value("survived") == "yes",
     });
     let fence = |url: &str| engine::catalog::backup::PendingFence {
         hub: line.word(2),
