@@ -81,6 +81,11 @@ impl Ancestry {
         spans
     }
 
+    /// The oldest archive that an archive is known to descend from, or else that archive.
+    pub(super) fn root(&self, archive: &str) -> String {
+        self.leading_to(archive).swap_remove(0).archive
+    }
+
     /// The times of the restores that have branched from an archive at this position.
     pub(super) fn restore_times(&self, archive: &str, at: &Bound) -> impl Iterator<Item = Timestamp> {
         let children = self.0.iter().filter(move |it| it.parent == archive && !it.cut.is_empty());
@@ -114,7 +119,7 @@ impl Ancestry {
 
     /// Whether requests can precede an archive's log without being in its parent, or in the first state of `current`.
     pub(super) fn may_start_late(&self, archive: &str, current: &str) -> bool {
-        let is_root = self.leading_to(current)[0].archive == archive;
+        let is_root = self.root(current) == archive;
         self.0
             .iter()
             .any(|it| it.archive == archive && (!it.cut.is_empty() || (it.parent.is_empty() && !is_root)))

@@ -10,7 +10,7 @@ use archive::stage::salvage::{LOG_END, LogScan};
 use archive::stage::{Entries, Meter};
 use archive::{Archive, Bucket, Error, Timeline, link, show_time};
 use engine::catalog::HubView;
-use engine::catalog::backup::{RestoreJob, RestoreStage};
+use engine::catalog::backup::{Origin, RestoreJob, RestoreStage};
 use engine::catalog::recovery::{PartitionRecovery, RecoveryJob};
 use engine::id::LogId;
 use engine::partition::command::{Command, Entry};
@@ -84,6 +84,8 @@ pub(in crate::backup) struct HubLog<'a> {
     pub(super) ancestry: Ancestry,
     /// The hub's own archive. A hub without a backup has a name that no archive has.
     pub(super) current: String,
+    /// Why the location from which the hub was restored cannot be read.
+    unread_source: Option<String>,
 }
 
 impl BackupService {
@@ -151,8 +153,8 @@ impl BackupService {
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
         let connection = Box::pin(self.connect_source(name, &ancestry, &current, &hubs)).await;
-        ancestry.0.extend(connection);
-        Ok(HubLog { service: self, meter, url, hubs, restores, ancestry, current })
+        let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
+        Ok(HubLog { service: self, meter, url, hubs, restores, ancestry, current, unread_source })
     }
 
     /// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
@@ -162,15 +164,24 @@ impl BackupService {
         ancestry: &Ancestry,
         current: &str,
         hubs: &[HubView],
-    ) -> Option<Record> {
-        let root = ancestry.leading_to(current).swap_remove(0).archive;
-        if ancestry.0.len() == 1 || ancestry.0.iter().any(|it| it.archive == root) {
-            return None;
+    ) -> Result<Option<Record>, String> {
+        let root = ancestry.root(current);
+        let is_elsewhere = ancestry.0.len() > 1 && ancestry.0.iter().all(|it| it.archive != root);
+        let origin = hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == root));
+        let Some(Origin { url, .. }) = origin.filter(|_| is_elsewhere) else { return Ok(None) };
+        let connect = async {
+            let histories = self.stores.histories(url, name).await?;
+            let Some(history) = histories.of_archive(&root) else {
+                // The source had another name, unless the store has lost it.
+                self.stores.bucket(url)?.open(&root).await?;
+                return Ok::<_, OperationError>(None);
+            };
+            Ok(ancestry.connect(&root, &Ancestry(founding_records(&history.records))))
+        };
+        match tokio::time::timeout(LOCATION_WAIT, Box::pin(connect)).await {
+            Ok(connection) => connection.map_err(|why| format!("{url} cannot be read: {why}")),
+            Err(_) => Err(format!("{url} did not respond within {LOCATION_WAIT:?}")),
         }
-        let origin = hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == root))?;
-        let histories =
-            tokio::time::timeout(LOCATION_WAIT, self.stores.histories(&origin.url, name)).await.ok()?.ok()?;
-        ancestry.connect(&root, &Ancestry(founding_records(&histories.of_archive(&root)?.records)))
     }
 }
 
@@ -233,6 +244,17 @@ async fn cut(archive: &Archive, at: Option<Timestamp>) -> Result<Option<archive:
 }
 
 impl HubLog<'_> {
+    /// Why the hub may contain requests of an archive although no record says so. A replay would repeat them.
+    pub(super) fn unknown_overlap(&self, archive: &str) -> Option<String> {
+        let why = self.unread_source.as_ref()?;
+        (self.ancestry.root(archive) != self.ancestry.root(&self.current)).then(|| {
+            format!(
+                "it is unknown how much of archive {archive} the hub contains, because its source {why}. Retry later, \
+                 or choose the window with --since"
+            )
+        })
+    }
+
     /// An archive and its start time. The inner error says that it has expired or is damaged.
     async fn open(&self, id: &str) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
         let mut opened = self.service.stores.bucket(&self.url)?.open(id).await;

@@ -153,6 +153,9 @@ impl BackupService {
                     "an earlier release did not record how much of archive {archive} the hub contains; add --since"
                 )));
             }
+            if let Some(why) = log.unknown_overlap(archive) {
+                return Err(OperationError::RestoreRefused(why));
+            }
             vec![Span::rest(archive, reach(&kept, archive))]
         } else {
             log.ancestry.rolled_back(&log.current, &[]).ok_or_else(|| {
@@ -176,7 +179,15 @@ impl BackupService {
         loop {
             let scan =
                 Scan::new(request.clone(), &window[0].archive, kept.to_vec(), Spool::new(self.scratch()))?;
-            let (scan, coverage) = log.read(window, request.until, scan).await?;
+            let (mut spans, mut skipped) = (Vec::new(), Vec::new());
+            for span in &*window {
+                match log.unknown_overlap(&span.archive).filter(|_| request.is_default_window()) {
+                    Some(problem) => skipped.push(Omission { problem, remedy: None }),
+                    None => spans.push(span.clone()),
+                }
+            }
+            let (scan, mut coverage) = log.read(&spans, request.until, scan).await?;
+            coverage.unknown.extend(skipped);
             unused.extend_from_slice(&coverage.unused);
             match log.ancestry.rolled_back(&log.current, &unused) {
                 Some(wider) if request.is_default_window() && wider != *window => *window = wider,
@@ -306,7 +317,9 @@ async fn left_out(
         let (tally, coverage) = log.read(std::slice::from_ref(&span), None, Tally::default()).await?;
         let requests = coverage.unknown.is_empty().then_some(tally.requests);
         let (hub, archive) = (&request.selector.hub, api::shell_word(&span.archive));
-        let remedy = if log.ancestry.is_relation_known(&span.archive, &log.current) {
+        let is_known = log.ancestry.is_relation_known(&span.archive, &log.current)
+            && log.unknown_overlap(&span.archive).is_none();
+        let remedy = if is_known {
             format!("outlast backup replay {hub} --archive {archive}")
         } else {
             format!("outlast backup list {hub}")

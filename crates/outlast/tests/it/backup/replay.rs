@@ -73,6 +73,17 @@ fn a_replay_after_a_restore_from_another_location_skips_what_preceded_the_move()
     run(&server, "hub thaw orders --yes");
     assert_eq!(instances(&server, "orders"), ["before", "first", "moved"]);
     assert_eq!(field(&run(&server, "backup replay orders --dry-run")["commands"], "id"), ["returned"]);
+
+    // Only the source's history shows what preceded the move.
+    let archive = run(&server, "backup list orders")["history"][0]["archive"].take();
+    for folder in ["histories", "archives"] {
+        std::fs::remove_dir_all(scratch.join("second").join(folder)).unwrap();
+    }
+    let receipt = incomplete(&server);
+    assert!(receipt["unknown"].to_string().contains("unknown how much of archive"), "{receipt}");
+    assert_eq!(receipt["commands"], json!([]));
+    let replay = format!("backup replay orders --archive {} --yes", archive.as_str().unwrap());
+    refused(&server, &replay, "choose the window with --since");
 }
 
 #[test]
