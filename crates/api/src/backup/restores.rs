@@ -116,6 +116,9 @@ pub struct PlannedRestore {
     pub hub: String,
     /// Whether it takes that name from a live hub.
     pub replaces: bool,
+    /// Whether too few nodes can hold its minimum of replicas. Its thaw then needs more, or `accept_single_copy`.
+    #[serde(default)]
+    pub lacks_nodes: bool,
     /// The state that it receives.
     pub point: RestorePoint,
     /// Absent if the preview was skipped, and in a cluster restore.

@@ -67,7 +67,7 @@ async fn wait(client: &Client, id: u32, global: &Global) -> Result<Document<api:
 pub(super) async fn finish(
     client: &Client,
     started: &[api::Restore],
-    plan: serde_json::Value,
+    plan: Document<api::RestorePlan>,
     global: &Global,
 ) -> Result<Exit, Failed> {
     if is_table(global) {
@@ -81,7 +81,7 @@ pub(super) async fn finish(
         ended.push(wait(client, job.id, global).await?);
     }
     let mut receipts = Document::list("restores", ended);
-    receipts.annotate("plan", plan);
+    receipts.annotate("plan", plan.json);
     output::show_rows(&receipts, COLUMNS, global)?;
     let done = Vec::from_iter(receipts.iter().filter(|job| job.state == RestoreState::Done));
     for job in &done {
@@ -91,7 +91,11 @@ pub(super) async fn finish(
         if let Some(api::Warning { code, detail, next }) = &job.unarchived {
             global.hint(&format!("warning: {code}: {}\n  next: {next}", cell::plain(detail)));
         }
-        global.hint(&format!("inspect the restored hub, then resume it: outlast hub thaw {}", job.hub));
+        let (how, flag) = match plan.value.hubs.iter().any(|it| it.hub == job.hub && it.lacks_nodes) {
+            true => ("add nodes, or resume it with too few replicas", " --accept-single-copy"),
+            false => ("resume it", ""),
+        };
+        global.hint(&format!("inspect the restored hub, then {how}: outlast hub thaw {}{flag}", job.hub));
     }
     let Some((job, error)) = receipts.iter().find_map(|job| Some((job, job.error.as_ref()?))) else {
         return Ok(Exit::Done);

@@ -172,6 +172,6 @@ impl Review {
                     failed
                 }
             })?;
-        jobs::finish(&client, &started.restores, plan.json, global).await
+        jobs::finish(&client, &started.restores, plan, global).await
     }
 }

@@ -47,6 +47,8 @@ pub struct RestorePlan {
     pub job: RestoreJob,
     /// Parts of the hub's definition that this cluster cannot satisfy.
     pub warnings: Vec<String>,
+    /// Whether too few nodes can hold the hub's minimum of replicas.
+    pub lacks_nodes: bool,
 }
 
 impl BackupService {
@@ -115,7 +117,9 @@ impl BackupService {
             node: node.0,
             ..RestoreJob::default()
         };
-        let mut plan = RestorePlan { point, job, warnings };
+        let shortage = replica_warning(&job.hub, &layout).filter(|_| self.node.is_one_of_several());
+        let mut plan = RestorePlan { point, job, warnings, lacks_nodes: shortage.is_some() };
+        plan.warnings.extend(shortage);
         Box::pin(self.apply_purpose(&mut plan, purpose, &layout, &backups)).await?;
         Ok(plan)
     }
@@ -127,7 +131,6 @@ impl BackupService {
         layout: &Layout,
         backups: &Backups,
     ) -> Result<(), OperationError> {
-        plan.warnings.extend(replica_warning(&plan.job.hub, layout));
         let replaced = layout.hubs.iter().find(|it| it.id.0 == plan.job.replaces);
         // Trying another time during a rehearsal must not turn it into a takeover.
         let replaces_rehearsal = replaced.and_then(|it| it.origin.as_ref()).is_some_and(|it| it.rehearsal);
@@ -257,7 +260,7 @@ fn replica_warning(hub: &CreateHub, layout: &Layout) -> Option<String> {
     });
     // Placement keeps a single replica in a cluster of two nodes.
     let possible = if layout.nodes.len() < 3 && hub.replicas_target >= 3 { 1 } else { usable.count() };
-    (layout.nodes.len() > 1 && possible < hub.replicas_min as usize).then(|| {
+    (possible < hub.replicas_min as usize).then(|| {
         format!(
             "Only {possible} of its minimum of {} replicas can be placed now. The thaw waits for more nodes, unless \
              you pass --accept-single-copy.",

@@ -252,6 +252,7 @@ fn describe(plans: &[RestorePlan]) -> api::RestorePlan {
     let hubs = plans.iter().map(|plan| PlannedRestore {
         hub: plan.job.hub.name.clone(),
         replaces: plan.job.replaces != 0,
+        lacks_nodes: plan.lacks_nodes,
         point: report::point(&plan.point),
         preview: None,
     });

@@ -420,8 +420,10 @@ fn a_survivor_that_knows_no_store_stops_the_dead_nodes_once_it_is_given_theirs()
     assert!(plan["warnings"].to_string().contains("know no backup"), "{plan}");
     let north = &nodes.running["north"];
     north.poll_json(&words("recovery status"), |it| it.to_string().contains("awaiting_decision"));
-    run(north, &format!("hub restore orders --from {url} --replace --no-preview --yes"));
-    run(north, "hub thaw orders --yes --force --accept-single-copy");
+    let restore = format!("hub restore orders --from {url} --replace --no-preview --yes");
+    let output = north.outlast(&words(&restore)).succeeded();
+    let thaw = output.lines().find_map(|it| it.split_once("too few replicas: outlast ")).expect(&output).1;
+    run(north, &format!("{thaw} --yes --force"));
     assert_eq!(instances(north, "orders"), ["missed"]);
     until_it_is(|| nodes.record("store", &plan).exists(), |exists| *exists);
     nodes.kill(&["north"]);
