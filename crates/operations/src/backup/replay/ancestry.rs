@@ -58,6 +58,22 @@ pub(super) fn reach(spans: &[Span], archive: &str) -> Bound {
     spans.iter().filter(|it| it.archive == archive).fold(Bound::START, |bound, it| bound.later(&it.through))
 }
 
+/// The first record of each archive.
+pub(super) fn founding_records(all: &[Record]) -> Vec<Record> {
+    let (mut records, mut was_deleted) = (Vec::<Record>::new(), false);
+    for record in all.iter().filter(|it| it.cause() != Cause::Expired) {
+        if records.iter().all(|it| it.archive != record.archive) {
+            // A copy of another hub has nothing to do with the deleted hub that had its name.
+            if was_deleted && !record.parent.is_empty() && all.iter().all(|it| it.archive != record.parent) {
+                records.clear();
+            }
+            records.push(record.clone());
+        }
+        was_deleted = record.cause() == Cause::Deleted;
+    }
+    records
+}
+
 /// The founding records of a hub's archives, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Ancestry(pub(super) Vec<Record>);

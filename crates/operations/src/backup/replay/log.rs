@@ -23,7 +23,8 @@ use engine::time::Timestamp;
 use futures_util::future::LocalBoxFuture;
 use procedures::OperationError;
 
-use super::ancestry::{Ancestry, Bound, Span};
+use super::ancestry::{Ancestry, Bound, Span, founding_records};
+use super::moves::Moves;
 use crate::backup::caveats::Caveats;
 use crate::backup::{BackupService, LOCATION_WAIT, manage};
 
@@ -86,6 +87,9 @@ pub(in crate::backup) struct HubLog<'a> {
     pub(super) current: String,
     /// Why the location from which the hub was restored cannot be read.
     unread_source: Option<String>,
+    moves: Moves,
+    /// The archives that a recovery has closed.
+    recovered: Vec<String>,
 }
 
 impl BackupService {
@@ -104,11 +108,14 @@ impl BackupService {
             (view.map(|it| &it.backup).filter(|it| it.is_enabled()), view.and_then(|it| it.origin.as_ref()));
         let url = url.or(own.map(|it| &*it.url)).or(origin.map(|it| &*it.url)).unwrap_or_default().to_owned();
         let current = own.map_or_else(|| format!("of {name}"), |it| it.archive.clone());
-        let mut records: Vec<Record> = Vec::new();
+        let (mut records, mut moves) = (Vec::<Record>::new(), Moves::default());
         if !url.is_empty() {
             let histories = Histories::load(&self.stores.bucket(&url)?, name).await?;
             let history = histories.of_archive(&current).or_else(|| histories.of_archive(&origin?.archive));
-            records = history.map(|it| founding_records(&it.records)).unwrap_or_default();
+            if let Some(history) = history {
+                records = founding_records(&history.records);
+                moves = Box::pin(self.stores.join_moves(&url, history, &mut records)).await;
+            }
         }
         if records.iter().all(|it| it.archive != current) {
             records.push(Record { archive: current.clone(), ..Record::default() });
@@ -142,7 +149,8 @@ impl BackupService {
                 if let Some(index) =
                     record.recovered.get_mut(&part.partition).filter(|it| **it == part.selected.commit)
                 {
-                    match Box::pin(keep_tail(&self.stores.bucket(&url)?, &record.parent, part, index)).await {
+                    let bucket = self.stores.bucket(moves.locations.get(&record.parent).unwrap_or(&url))?;
+                    match Box::pin(keep_tail(&bucket, &record.parent, part, index)).await {
                         Err(error) if !error.is_damage() => return Err(error.into()),
                         Ok(()) | Err(_) => {}
                     }
@@ -154,7 +162,20 @@ impl BackupService {
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
         let connection = Box::pin(self.connect_source(name, &ancestry, &current, &hubs)).await;
         let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
-        Ok(HubLog { service: self, meter, url, hubs, restores, ancestry, current, unread_source })
+        let recovered =
+            recoveries.into_iter().filter(RecoveryJob::has_founded).map(|it| it.backup.archive).collect();
+        Ok(HubLog {
+            service: self,
+            meter,
+            url,
+            hubs,
+            restores,
+            ancestry,
+            current,
+            unread_source,
+            moves,
+            recovered,
+        })
     }
 
     /// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
@@ -183,22 +204,6 @@ impl BackupService {
             Err(_) => Err(format!("{url} did not respond within {LOCATION_WAIT:?}")),
         }
     }
-}
-
-/// The first record of each archive.
-fn founding_records(all: &[Record]) -> Vec<Record> {
-    let (mut records, mut was_deleted) = (Vec::<Record>::new(), false);
-    for record in all.iter().filter(|it| it.cause() != Cause::Expired) {
-        if records.iter().all(|it| it.archive != record.archive) {
-            // A copy of another hub has nothing to do with the deleted hub that had its name.
-            if was_deleted && !record.parent.is_empty() && all.iter().all(|it| it.archive != record.parent) {
-                records.clear();
-            }
-            records.push(record.clone());
-        }
-        was_deleted = record.cause() == Cause::Deleted;
-    }
-    records
 }
 
 /// Completes a derived or unwritten record from the hub's last lossy recovery, or else from its restore.
@@ -250,14 +255,15 @@ impl HubLog<'_> {
         (self.ancestry.root(archive) != self.ancestry.root(&self.current)).then(|| {
             format!(
                 "it is unknown how much of archive {archive} the hub contains, because its source {why}. Retry later, \
-                 or choose the window with --since"
+                 or add --again to risk repeating requests"
             )
         })
     }
 
     /// An archive and its start time. The inner error says that it has expired or is damaged.
     async fn open(&self, id: &str) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
-        let mut opened = self.service.stores.bucket(&self.url)?.open(id).await;
+        let url = self.moves.locations.get(id).unwrap_or(&self.url);
+        let mut opened = self.service.stores.bucket(url)?.open(id).await;
         let origin = self.hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == id));
         if let (Err(Error::Missing(_)), Some(origin)) = (&opened, origin) {
             opened = self.service.stores.bucket(&origin.url)?.open(id).await;
@@ -318,7 +324,8 @@ impl HubLog<'_> {
                 until,
                 start: times(&span.after).min(),
                 end: until.into_iter().chain(times(&span.through).max()).min(),
-                expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current),
+                expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current)
+                    || self.moves.arrivals.contains(&span.archive),
                 scratch: self.service.scratch(),
                 meter: Arc::clone(&self.meter),
             };
@@ -375,6 +382,17 @@ impl HubLog<'_> {
         let after = if through == Timestamp::ZERO { "its last entry".to_owned() } else { show_time(through) };
         let mut problem =
             format!("archive {archive} may lack requests that its hub acknowledged after {after}");
+        problem.extend(self.moves.describe_end(archive).map(|it| format!("; {it}")));
+        if self.recovered.iter().any(|it| it == archive) {
+            let Some(HubView { name, deleted, .. }) = self.writer(archive) else {
+                problem += "; a recovery then closed it";
+                return Omission { problem, remedy: None };
+            };
+            problem += &format!(
+                "; a recovery then closed it, so no replay can list them. Task hub {name:?} has the state that survived"
+            );
+            return Omission { problem, remedy: deleted.map(|_| format!("outlast hub undelete {name}")) };
+        }
         let remedy = self.writer(archive).map(|HubView { name, deleted, .. }| {
             problem +=
                 &format!("; task hub {name:?} still has them, so repeat this command once it can upload");

@@ -4,7 +4,9 @@
 //! archive position. The hub remembers keys only briefly, so its own archive shows which it has seen before.
 
 mod ancestry;
+mod earlier;
 mod log;
+mod moves;
 mod scan;
 mod submit;
 
@@ -24,6 +26,7 @@ use node::catalog::access::audit_event;
 use procedures::OperationError;
 
 use self::ancestry::{Bound, Span, reach};
+use self::earlier::audit_detail;
 use self::log::{Coverage, HubLog, Restarted};
 pub(super) use self::log::{Logged, Visitor};
 pub(crate) use self::scan::instance_or_entity;
@@ -31,9 +34,6 @@ use self::scan::{Found, Scan, Tally};
 pub(super) use self::scan::{client_request, for_each_applied};
 use self::submit::{Spool, submit_pending};
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
-
-/// Positions that an audit event names.
-const AUDITED_MAX: usize = 100;
 
 /// An authorized request to replay.
 #[derive(Debug, Clone)]
@@ -91,8 +91,10 @@ impl BackupService {
             if !options.again
                 && let Err(why) = Box::pin(self.mark_repeats(own, &target, &mut found, options)).await
             {
+                let names = (&*target.name, &*receipt.archive);
+                Box::pin(self.refuse_submitted(names, self.keys_remembered_since(), &mut found)).await?;
                 receipt.warnings.push(format!(
-                    "a request that was retried or replayed over ten minutes ago would take effect twice: {why}"
+                    "a request that its client retried over ten minutes ago would take effect twice: {why}"
                 ));
             }
             let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();
@@ -153,9 +155,6 @@ impl BackupService {
                     "an earlier release did not record how much of archive {archive} the hub contains; add --since"
                 )));
             }
-            if let Some(why) = log.unknown_overlap(archive) {
-                return Err(OperationError::RestoreRefused(why));
-            }
             vec![Span::rest(archive, reach(&kept, archive))]
         } else {
             log.ancestry.rolled_back(&log.current, &[]).ok_or_else(|| {
@@ -180,11 +179,15 @@ impl BackupService {
             let scan =
                 Scan::new(request.clone(), &window[0].archive, kept.to_vec(), Spool::new(self.scratch()))?;
             let (mut spans, mut skipped) = (Vec::new(), Vec::new());
+            let avoids_repeats = !request.options.again && request.options.into.is_none();
             for span in &*window {
-                match log.unknown_overlap(&span.archive).filter(|_| request.is_default_window()) {
+                match log.unknown_overlap(&span.archive).filter(|_| avoids_repeats) {
                     Some(problem) => skipped.push(Omission { problem, remedy: None }),
                     None => spans.push(span.clone()),
                 }
+            }
+            if spans.is_empty() {
+                return Err(OperationError::RestoreRefused(skipped.swap_remove(0).problem));
             }
             let (scan, mut coverage) = log.read(&spans, request.until, scan).await?;
             coverage.unknown.extend(skipped);
@@ -194,6 +197,11 @@ impl BackupService {
                 Some(_) | None => return Ok((scan, coverage)),
             }
         }
+    }
+
+    /// A hub may have forgotten the idempotency keys that it saw before this time.
+    fn keys_remembered_since(&self) -> Timestamp {
+        self.now().minus(Duration::from_secs(REQUEST_WINDOW_SECONDS))
     }
 
     /// Settles the commands that the receiving hub has applied under their keys. Fails if it may have missed some.
@@ -208,9 +216,9 @@ impl BackupService {
         self.stores.archive_of(target)?;
         let keys: BTreeMap<_, _> =
             found.iter().filter(|it| it.is_pending()).map(|it| (it.key, None)).collect();
-        let (spans, _) = own.kept_since(since).await?;
+        let (spans, began) = own.kept_since(since).await?;
         let (Tally { keys, .. }, mut coverage) = own.read(&spans, None, Tally { keys, requests: 0 }).await?;
-        let remembered = self.now().minus(Duration::from_secs(REQUEST_WINDOW_SECONDS));
+        let remembered = self.keys_remembered_since();
         for command in found.iter_mut().filter(|it| it.is_pending()) {
             command.listed.outcome = match keys.get(&command.key).copied().flatten() {
                 // The hub would repeat its first answer.
@@ -219,8 +227,9 @@ impl BackupService {
                 None => ReplayOutcome::Pending,
             };
         }
-        let gap = coverage.unknown.pop().filter(|_| since <= remembered);
-        gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it.problem)))
+        let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
+        let gap = coverage.unknown.pop().map(|it| it.problem).or(late).filter(|_| since <= remembered);
+        gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it)))
     }
 
     /// Adds what the former owners in a window may have acknowledged beyond their archives.
@@ -331,12 +340,4 @@ async fn left_out(
         }));
     }
     Ok(branches)
-}
-
-fn audit_detail(archive: &str, found: &[Found]) -> String {
-    let positions =
-        Vec::from_iter(found.iter().filter(|it| it.is_pending()).map(|it| it.listed.position.as_str()));
-    let (named, others) = positions.split_at(positions.len().min(AUDITED_MAX));
-    let last = others.last().map(|it| format!(" ... {it}")).unwrap_or_default();
-    format!("{} commands of archive {archive}: {}{last}", positions.len(), named.join(" "))
 }

@@ -83,7 +83,57 @@ fn a_replay_after_a_restore_from_another_location_skips_what_preceded_the_move()
     assert!(receipt["unknown"].to_string().contains("unknown how much of archive"), "{receipt}");
     assert_eq!(receipt["commands"], json!([]));
     let replay = format!("backup replay orders --archive {} --yes", archive.as_str().unwrap());
-    refused(&server, &replay, "choose the window with --since");
+    refused(&server, &replay, "add --again");
+}
+
+#[test]
+fn a_replay_and_its_repeat_follow_a_backup_through_its_locations() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = clocks::start_at(&bucket, &scratch, "+0");
+    let [here, away] = ["here", "away"].map(|it| file_url(&scratch.join(it)));
+    let move_to = |url: &str| {
+        create(&server, "orders");
+        run(&server, &format!("backup enable orders --to {url}"));
+        create(&server, "orders");
+    };
+    let first = back_up(&server, 1, &here);
+    move_to(&away);
+    start(&server, "orders", "moved");
+    move_to(&here);
+    replace(&server, &first);
+    move_to(&away);
+    let receipt = incomplete(&server);
+    assert!(receipt["unknown"].to_string().contains(&format!("moved to {away}")), "{receipt}");
+    assert_eq!(instances(&server, "orders"), ["first", "moved"]);
+    move_to(&here);
+
+    // The hub has forgotten the key, so only the other location shows the first replay.
+    clocks::set_clock(&scratch, "+3600");
+    create(&server, "orders");
+    assert_eq!(field(&incomplete(&server)["commands"], "outcome"), ["present"]);
+}
+
+#[test]
+fn a_repeated_replay_refuses_what_a_hub_without_a_backup_may_have_applied() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = clocks::start_at(&bucket, &scratch, "+0");
+    let first = back_up(&server, 1, "s3://bucket");
+    start(&server, "orders", "early");
+    start(&server, "orders", "late");
+    run(&server, "hub create other --partitions 1");
+    let replay = format!("backup replay orders --since {first} --into other");
+    run(&server, &format!("{replay} --instance early --yes"));
+    clocks::set_clock(&scratch, "+3600");
+    create(&server, "orders");
+
+    let commands = run(&server, &format!("{replay} --dry-run"))["commands"].take();
+    assert_eq!([&commands[0]["outcome"], &commands[1]["outcome"]], ["refused", "pending"]);
+    let options = commands[0]["error"].as_str().unwrap().split_once("add ").unwrap().1;
+    let again = run(&server, &format!("{replay} {options} --dry-run"))["commands"].take();
+    assert_eq!(
+        (field(&again, "id"), field(&again, "outcome")),
+        (vec!["early".into()], vec!["pending".into()])
+    );
 }
 
 #[test]

@@ -1,0 +1,83 @@
+//! Finds in the audit log which requests an earlier replay has submitted. That keeps a replay from applying a request
+//! twice when the receiving hub's backup cannot show it.
+
+use api::ReplayOutcome;
+use archive::show_time;
+use engine::catalog::{AdminOp, Outcome};
+use engine::time::Timestamp;
+use procedures::OperationError;
+
+use super::scan::Found;
+use crate::backup::BackupService;
+
+/// Positions that an audit event names.
+const AUDITED_MAX: usize = 100;
+/// Audit events per read.
+const PAGE: usize = 500;
+
+/// The detail of the audit event for the pending commands, whose positions are relative to `archive`.
+pub(super) fn audit_detail(archive: &str, found: &[Found]) -> String {
+    let positions =
+        Vec::from_iter(found.iter().filter(|it| it.is_pending()).map(|it| it.listed.position.as_str()));
+    let (named, others) = positions.split_at(positions.len().min(AUDITED_MAX));
+    let last = others.last().map(|it| format!(" ... {it}")).unwrap_or_default();
+    format!("{} commands of archive {archive}: {}{last}", positions.len(), named.join(" "))
+}
+
+fn absolute<'a>(archive: &'a str, position: &'a str) -> (&'a str, &'a str) {
+    position.split_once(':').unwrap_or((archive, position))
+}
+
+/// Whether the replay with this audit detail may have submitted a position. A shortened list may include any.
+fn may_include(detail: &str, wanted: (&str, &str)) -> bool {
+    let listed = detail.split_once(" commands of archive ").and_then(|it| it.1.split_once(": "));
+    listed.is_some_and(|(archive, positions)| {
+        positions.split([' ', ';']).any(|it| it == "..." || absolute(archive, it) == wanted)
+    })
+}
+
+impl BackupService {
+    /// Refuses the pending commands that a replay before `remembered` may have submitted to `hub`.
+    pub(super) async fn refuse_submitted(
+        &self,
+        (hub, archive): (&str, &str),
+        remembered: Timestamp,
+        found: &mut [Found],
+    ) -> Result<(), OperationError> {
+        let mut after = 0;
+        loop {
+            let events = self.node.catalog().audit_events(after, PAGE).await?.audit_events;
+            let Some(last) = events.last() else { return Ok(()) };
+            after = last.number;
+            let is_replay = |verb: &str| verb == AdminOp::ReplayBackup.rules().verb;
+            for event in events.iter().filter(|it| {
+                is_replay(&it.verb) && it.on == hub && it.outcome == Outcome::Done && it.at <= remembered
+            }) {
+                for command in found.iter_mut().filter(|it| it.is_pending() && it.at < event.at) {
+                    if may_include(&event.detail, absolute(archive, &command.listed.position)) {
+                        command.listed.outcome = ReplayOutcome::Refused;
+                        command.listed.error = Some(format!(
+                            "the replay at {} may have applied it; if the hub lacks it, add --again --position {}",
+                            show_time(event.at),
+                            command.listed.position
+                        ));
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_audit_detail_names_positions_in_any_archive() {
+        let detail = "2 commands of archive a: 0.16 b:2.36; latest disk attested";
+        let included = [("a", "0.16"), ("b", "2.36"), ("a", "2.36"), ("b", "0.16"), ("a", "0.1")];
+        assert_eq!(included.map(|it| may_include(detail, it)), [true, true, false, false, false]);
+        assert!(may_include("101 commands of archive a: 0.1 ... 0.200", ("a", "0.150")));
+        assert!(!may_include("0 commands of archive a: ", ("a", "0.1")));
+    }
+}
