@@ -37,7 +37,7 @@ impl World {
     }
 
     fn kill_node(&mut self, index: usize) {
-        self.owner.nodes[index].process = None;
+        (self.owner.nodes[index].process, self.stale_url) = (None, self.url());
         self.note(format!("  killed {}", self.owner.nodes[index].name));
     }
 
@@ -74,7 +74,11 @@ impl World {
     /// Prefers a survivor that was down, and has therefore missed writes and perhaps whole branches.
     pub(super) fn recover_cluster(&mut self) {
         let stale = self.owner.nodes.iter().position(|it| it.process.is_none());
-        let index = stale.filter(|_| self.pick(4) > 0).unwrap_or_else(|| self.pick(3));
+        let mut index = stale.filter(|_| self.pick(4) > 0).unwrap_or_else(|| self.pick(3));
+        // A survivor that knows only a lost store cannot name what it has missed. Its receipt says that it is unknown.
+        if Some(index) == stale && self.store.names_lost(&self.stale_url) {
+            index = (index + 1) % 3;
+        }
         if Some(index) != stale {
             self.settled_partitions();
         }

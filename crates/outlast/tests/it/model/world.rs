@@ -46,6 +46,8 @@ pub(super) struct World {
     pub(super) bucket: String,
     /// The bucket that returns with the old owner.
     pub(super) lost_bucket: Option<String>,
+    /// The backup location when a node was last lost.
+    pub(super) stale_url: String,
     /// The fault with which the current operation began.
     pub(super) fault: Option<Fault>,
     pub(super) history: History,
@@ -72,6 +74,7 @@ impl World {
             store,
             bucket: "bucket".to_owned(),
             lost_bucket: None,
+            stale_url: String::new(),
             fault: None,
             history: History::default(),
             rng: StdRng::seed_from_u64(seed),
