@@ -111,6 +111,7 @@ pub struct PlannedClusterRestore {
 
 /// The planned restore of one task hub.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct PlannedRestore {
     /// Name of the restored hub.
     pub hub: String,

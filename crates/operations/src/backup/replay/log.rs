@@ -138,24 +138,8 @@ impl BackupService {
             if let Some(hub) = writer(&record.archive).filter(|_| record.parent.is_empty()) {
                 add_parent(record, hub, &recoveries);
             }
-            let jobs = Vec::from_iter(
-                recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == record.parent),
-            );
-            if !jobs.is_empty() && jobs.iter().all(|it| it.loss() == Loss::Impossible) {
-                record.recovered.clear();
-            }
-            let parts: Vec<&PartitionRecovery> = jobs.into_iter().flat_map(|it| &it.partitions).collect();
-            for part in parts {
-                if let Some(index) =
-                    record.recovered.get_mut(&part.partition).filter(|it| **it == part.selected.commit)
-                {
-                    let bucket = self.stores.bucket(moves.locations.get(&record.parent).unwrap_or(&url))?;
-                    match Box::pin(keep_tail(&bucket, &record.parent, part, index)).await {
-                        Err(error) if !error.is_damage() => return Err(error.into()),
-                        Ok(()) | Err(_) => {}
-                    }
-                }
-            }
+            let url = moves.locations.get(&record.parent).unwrap_or(&url);
+            Box::pin(self.refine_recovery(record, url, &recoveries)).await?;
         }
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
@@ -176,6 +160,33 @@ impl BackupService {
             moves,
             recovered,
         })
+    }
+
+    /// Sets what a recovery has really kept of the record's parent, which is at `url`.
+    async fn refine_recovery(
+        &self,
+        record: &mut Record,
+        url: &str,
+        recoveries: &[RecoveryJob],
+    ) -> Result<(), OperationError> {
+        let jobs = Vec::from_iter(
+            recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == record.parent),
+        );
+        if !jobs.is_empty() && jobs.iter().all(|it| it.loss() == Loss::Impossible) {
+            record.recovered.clear();
+        }
+        let parts: Vec<&PartitionRecovery> = jobs.into_iter().flat_map(|it| &it.partitions).collect();
+        for part in parts {
+            if let Some(index) =
+                record.recovered.get_mut(&part.partition).filter(|it| **it == part.selected.commit)
+            {
+                match Box::pin(keep_tail(&self.stores.bucket(url)?, &record.parent, part, index)).await {
+                    Err(error) if !error.is_damage() => return Err(error.into()),
+                    Ok(()) | Err(_) => {}
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
