@@ -199,7 +199,7 @@ impl BackupService {
     ) -> Result<Option<Record>, String> {
         let root = ancestry.root(current);
         let is_elsewhere = ancestry.0.len() > 1 && ancestry.0.iter().all(|it| it.archive != root);
-        let origin = hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == root));
+        let origin = origin_with(hubs, &root);
         let Some(Origin { url, .. }) = origin.filter(|_| is_elsewhere) else { return Ok(None) };
         let connect = async {
             let histories = self.stores.histories(url, name).await?;
@@ -215,6 +215,11 @@ impl BackupService {
             Err(_) => Err(format!("{url} did not respond within {LOCATION_WAIT:?}")),
         }
     }
+}
+
+/// The restore that has read this archive.
+fn origin_with<'a>(hubs: &'a [HubView], archive: &str) -> Option<&'a Origin> {
+    hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == archive))
 }
 
 /// Completes a derived or unwritten record from the hub's last lossy recovery, or else from its restore.
@@ -275,8 +280,7 @@ impl HubLog<'_> {
     async fn open(&self, id: &str) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
         let url = self.moves.locations.get(id).unwrap_or(&self.url);
         let mut opened = self.service.stores.bucket(url)?.open(id).await;
-        let origin = self.hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == id));
-        if let (Err(Error::Missing(_)), Some(origin)) = (&opened, origin) {
+        if let (Err(Error::Missing(_)), Some(origin)) = (&opened, origin_with(&self.hubs, id)) {
             opened = self.service.stores.bucket(&origin.url)?.open(id).await;
         }
         match opened {
@@ -323,6 +327,7 @@ impl HubLog<'_> {
                     continue;
                 }
             };
+            coverage.unknown.extend(self.unread_history(&span.archive));
             coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
             let caveats = Caveats::load(&archive).await?;
             coverage.caveats.push(caveats.clone());
@@ -387,6 +392,13 @@ impl HubLog<'_> {
         let Ok((view, hub)) = self.service.node.current_hub(&writer.name).await else { return false };
         let upload = manage::archive_barrier(&view, &hub, Barrier::default());
         matches!(tokio::time::timeout(FLUSH_WAIT, Box::pin(upload)).await, Ok(Ok(_)))
+    }
+
+    /// Reports a source archive whose history, which names the archives after it, could not be read.
+    fn unread_history(&self, archive: &str) -> Option<Omission> {
+        let (url, why) = self.moves.unread.get_key_value(&origin_with(&self.hubs, archive)?.url)?;
+        let problem = format!("{url} may hold more archives, but its history cannot be read: {why}");
+        Some(Omission { problem, remedy: None })
     }
 
     fn open_end(&self, archive: &str, through: Timestamp) -> Omission {

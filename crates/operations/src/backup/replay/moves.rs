@@ -18,7 +18,7 @@ pub(super) struct Moves {
     /// The archives that a move has started.
     pub(super) arrivals: Vec<String>,
     /// Why a location could not be read.
-    unread: BTreeMap<String, String>,
+    pub(super) unread: BTreeMap<String, String>,
 }
 
 impl Moves {

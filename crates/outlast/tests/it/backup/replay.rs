@@ -114,6 +114,25 @@ fn a_replay_and_its_repeat_follow_a_backup_through_its_locations() {
 }
 
 #[test]
+fn a_replay_is_incomplete_while_the_history_of_a_former_location_cannot_be_read() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", FREQUENT);
+    let first = back_up(&server, 1, "s3://bucket");
+    replace(&server, &first);
+    start(&server, "orders", "between");
+    replace(&server, &first);
+    create(&server, "orders");
+    run(&server, &format!("backup enable orders --to {}", file_url(&scratch.join("away"))));
+    create(&server, "orders");
+
+    bucket.deny("data", &["histories/"]);
+    assert!(incomplete(&server)["unknown"].to_string().contains("s3://bucket may hold more archives"));
+    bucket.deny("data", &[]);
+    run(&server, "backup replay orders --yes");
+    assert_eq!(instances(&server, "orders"), ["between", "first"]);
+}
+
+#[test]
 fn a_repeated_replay_refuses_what_a_hub_without_a_backup_may_have_applied() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let server = clocks::start_at(&bucket, &scratch, "+0");
