@@ -298,6 +298,8 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     let mut other = Server::start(&nodes.scratch.join("other"));
     run(&other, &format!("cluster restore --from {new} --yes"));
     run(&other, "hub thaw orders --yes");
+    // While it runs, the new owner may end the survivor's history before the survivor reads the new location.
+    other.stop();
     let missed = recover_north(&mut nodes)["missed"].take();
     assert!(missed.to_string().contains("another cluster has owned"), "{missed}");
     let north = &nodes.running["north"];
@@ -308,7 +310,7 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     north.poll_json(&words("backup list orders"), |it| {
         it["history"].as_array().is_some_and(|all| all.iter().filter(|it| it["moved_to"] == new).count() == 2)
     });
-    other.kill_and_restart();
+    other.restart();
     start(&other, "orders", "taken");
     run(&other, "backup create orders");
 
