@@ -192,11 +192,22 @@ impl ObjectStores {
     /// Reads the events that are new.
     pub(super) async fn audited_locations(&self) -> Result<MutexGuard<'_, AuditedLocations>, OperationError> {
         let mut audited = self.audited.lock().await;
+        self.read_audit_log(audited.after, |event| audited.apply(event)).await?;
+        Ok(audited)
+    }
+
+    /// Visits the audit events that follow the number `after`, in order.
+    pub(in crate::backup) async fn read_audit_log(
+        &self,
+        mut after: u64,
+        mut visit: impl FnMut(&AuditEventView),
+    ) -> Result<(), OperationError> {
         loop {
-            let page = self.node.catalog().audit_events(audited.after, PAGE).await?;
-            page.audit_events.iter().for_each(|it| audited.apply(it));
-            if page.audit_events.is_empty() || audited.after >= page.last.number {
-                return Ok(audited);
+            let page = self.node.catalog().audit_events(after, PAGE).await?;
+            page.audit_events.iter().for_each(&mut visit);
+            match page.audit_events.last() {
+                Some(event) if event.number < page.last.number => after = event.number,
+                Some(_) | None => return Ok(()),
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use api::ReplayOutcome;
 use archive::show_time;
-use engine::catalog::{AdminOp, Outcome};
+use engine::catalog::{AdminOp, AuditEventView, Outcome};
 use engine::time::Timestamp;
 use procedures::OperationError;
 
@@ -12,8 +12,6 @@ use crate::backup::BackupService;
 
 /// Positions that an audit event names.
 const AUDITED_MAX: usize = 100;
-/// Audit events per read.
-const PAGE: usize = 500;
 
 /// The detail of the audit event for the pending commands, whose positions are relative to `archive`.
 pub(super) fn audit_detail(archive: &str, found: &[Found]) -> String {
@@ -44,26 +42,29 @@ impl BackupService {
         remembered: Timestamp,
         found: &mut [Found],
     ) -> Result<(), OperationError> {
-        let mut after = 0;
-        loop {
-            let events = self.node.catalog().audit_events(after, PAGE).await?.audit_events;
-            let Some(last) = events.last() else { return Ok(()) };
-            after = last.number;
-            let is_replay = |verb: &str| verb == AdminOp::ReplayBackup.rules().verb;
-            for event in events.iter().filter(|it| {
-                is_replay(&it.verb) && it.on == hub && it.outcome == Outcome::Done && it.at <= remembered
-            }) {
-                for command in found.iter_mut().filter(|it| it.is_pending() && it.at < event.at) {
-                    if may_include(&event.detail, absolute(archive, &command.listed.position)) {
-                        command.listed.outcome = ReplayOutcome::Refused;
-                        command.listed.error = Some(format!(
-                            "the replay at {} may have applied it; if the hub lacks it, add --again --position {}",
-                            show_time(event.at),
-                            command.listed.position
-                        ));
-                    }
-                }
+        let verb = AdminOp::ReplayBackup.rules().verb;
+        let visit = |event: &AuditEventView| {
+            if event.verb == verb
+                && event.on == hub
+                && event.outcome == Outcome::Done
+                && event.at <= remembered
+            {
+                refuse_included(event, archive, found);
             }
+        };
+        self.stores.read_audit_log(0, visit).await
+    }
+}
+
+fn refuse_included(replay: &AuditEventView, archive: &str, found: &mut [Found]) {
+    for Found { listed, .. } in found.iter_mut().filter(|it| it.is_pending() && it.at < replay.at) {
+        if may_include(&replay.detail, absolute(archive, &listed.position)) {
+            listed.outcome = ReplayOutcome::Refused;
+            listed.error = Some(format!(
+                "the replay at {} may have applied it; if the hub lacks it, add --again --position {}",
+                show_time(replay.at),
+                listed.position
+            ));
         }
     }
 }
