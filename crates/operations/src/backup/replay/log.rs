@@ -406,20 +406,21 @@ impl HubLog<'_> {
         let mut problem =
             format!("archive {archive} may lack requests that its hub acknowledged after {after}");
         problem.extend(self.moves.describe_end(archive).map(|it| format!("; {it}")));
-        if self.recovered.iter().any(|it| it == archive) {
-            let Some(HubView { name, deleted, .. }) = self.writer(archive) else {
-                problem += "; a recovery then closed it";
-                return Omission { problem, remedy: None };
+        let is_closed = self.recovered.iter().any(|it| it == archive);
+        problem.extend(is_closed.then_some("; a recovery then closed it"));
+        let remedy = self.writer(archive).and_then(|HubView { name, deleted, .. }| {
+            problem += &match is_closed {
+                true => {
+                    format!(", so no replay can list them. Task hub {name:?} has the state that survived")
+                }
+                false => {
+                    format!("; task hub {name:?} still has them, so repeat this command once it can upload")
+                }
             };
-            problem += &format!(
-                "; a recovery then closed it, so no replay can list them. Task hub {name:?} has the state that survived"
-            );
-            return Omission { problem, remedy: deleted.map(|_| format!("outlast hub undelete {name}")) };
-        }
-        let remedy = self.writer(archive).map(|HubView { name, deleted, .. }| {
-            problem +=
-                &format!("; task hub {name:?} still has them, so repeat this command once it can upload");
-            format!("outlast {} {name}", if deleted.is_some() { "hub undelete" } else { "backup status" })
+            match deleted {
+                Some(_) => Some(format!("outlast hub undelete {name}")),
+                None => (!is_closed).then(|| format!("outlast backup status {name}")),
+            }
         });
         Omission { problem, remedy }
     }
