@@ -64,6 +64,17 @@ pub(crate) fn advance(at: &mut Timestamp, depends: &mut [u64], header: &EntryHea
     }
 }
 
+/// The entries of one segment: the first ones, ending with the one that reaches `bytes_max`.
+pub fn next_segment<'a>(entries: impl IntoIterator<Item = &'a LogEntry>, bytes_max: usize) -> Vec<LogEntry> {
+    let mut bytes = 0;
+    let fits = |entry: &&LogEntry| {
+        let has_space = bytes < bytes_max;
+        bytes += entry.data.len();
+        has_space
+    };
+    entries.into_iter().take_while(fits).cloned().collect()
+}
+
 /// Uploads committed `entries`, which start at `progress.upto + 1`. `tail` is the last segment, if known.
 ///
 /// If the segment exists, an earlier leader or attempt wrote it, and progress continues after that object.

@@ -6,7 +6,9 @@
 use std::collections::VecDeque;
 
 use archive::objects::LogEntry;
+use archive::writer::{needs_run, next_segment};
 use bytes::Bytes;
+use engine::catalog::backup::BackupConfig;
 use engine::catalog::recovery::RecoveryJob;
 use engine::id::LogId;
 use engine::partition::command::{Command, Moment};
@@ -86,6 +88,15 @@ pub struct Signals {
     pub barrier: u64,
 }
 
+/// What an archive lacked when the backup moved to another location. Only the leader has it, and only in memory.
+#[derive(Debug)]
+pub struct Remainder {
+    /// The state before the move.
+    pub state: Maintenance,
+    /// From `progress.upto + 1` to the entry before the move.
+    pub entries: Vec<LogEntry>,
+}
+
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Retained {
@@ -99,6 +110,7 @@ pub(super) struct Retained {
     has_changed: bool,
     /// Whether the link gate was closed at the last check.
     is_gated: bool,
+    remainder: Option<Box<Remainder>>,
 }
 
 impl Retained {
@@ -106,6 +118,15 @@ impl Retained {
     pub(super) fn new(entries: Vec<(u64, Bytes)>, applied: u64) -> Self {
         let entries: VecDeque<_> = entries.into_iter().map(|(term, data)| LogEntry { term, data }).collect();
         Self { bytes: entries.iter().map(weight).sum(), entries, last_command: applied, ..Self::default() }
+    }
+
+    /// The remainder of an archive that the entry at `index` leaves, unless that has a gap or a fork.
+    fn remainder_before(&self, index: u64, state: &Maintenance, next: &BackupConfig) -> Option<Remainder> {
+        let is_move =
+            next.generation > state.config.generation && next.is_enabled() && next.url != state.config.url;
+        let is_whole = !needs_run(&state.progress, index - self.entries.len() as u64);
+        (is_move && is_whole && state.is_archiving() && !state.is_contested())
+            .then(|| Remainder { state: state.clone(), entries: self.entries.iter().cloned().collect() })
     }
 
     fn keep_last(&mut self, count: u64) {
@@ -141,6 +162,13 @@ impl Partition {
             None => Box::new(self.see(maintenance::maintenance)?),
         };
         let retained = &mut self.retained;
+        if self.leader.is_none() {
+            retained.remainder = None;
+        } else if let Some(Operation::Configure(next)) = header.operation()
+            && let Some(remainder) = retained.remainder_before(id.index, &state, next)
+        {
+            retained.remainder = Some(Box::new(remainder));
+        }
         retained.has_changed |= header.operation().is_some_and(|operation| state.apply(operation, id.index));
         if is_command(&header) {
             retained.last_command = id.index;
@@ -300,13 +328,12 @@ impl Partition {
 
     /// The retained entries from the first on, ending with the one that reaches `bytes_max`.
     pub fn unarchived(&self, bytes_max: usize) -> Vec<LogEntry> {
-        let mut bytes = 0;
-        let fits = |entry: &&LogEntry| {
-            let has_space = bytes < bytes_max;
-            bytes += entry.data.len();
-            has_space
-        };
-        self.retained.entries.iter().take_while(fits).cloned().collect()
+        next_segment(&self.retained.entries, bytes_max)
+    }
+
+    /// The remainder of the archive that the last move has left.
+    pub fn take_remainder(&mut self) -> Option<Box<Remainder>> {
+        self.retained.remainder.take()
     }
 
     /// The checkpointed rows, if they contain `index`. Otherwise starts a checkpoint, and the caller tries again.

@@ -18,7 +18,7 @@ use engine::partition::maintenance::{
 };
 use engine::time::Timestamp;
 use futures_util::future::{join, try_join_all};
-use partition::maintenance::MaintenanceStatus;
+use partition::maintenance::{MaintenanceStatus, Remainder};
 use partition::messages::Unavailable;
 use runtime::observe::codes;
 
@@ -82,6 +82,32 @@ pub trait Host {
     fn exchange_marks(&self, archive: &Archive, mark: &Mark) -> impl Future<Output = Frontier>;
     /// Counts uploaded log bytes and new gaps.
     fn count(&self, bytes: u64, gaps: u64);
+}
+
+/// Completes an archive that a move has left, so that its log ends where the next archive's begins.
+///
+/// It records no progress, so no later leader continues it.
+pub async fn upload_remainder(
+    host: &impl Host,
+    (archive, partition): (&Archive, u32),
+    Remainder { state, entries }: &Remainder,
+    segment_bytes: usize,
+) -> Result<(), Error> {
+    let (mut progress, mut tail) = (state.progress.clone(), None);
+    if progress.upto >= progress.run {
+        tail = Some(writer::find_tail(archive, partition, &progress, None).await?);
+    }
+    loop {
+        let uploaded = usize::try_from(progress.upto - state.progress.upto).unwrap_or(usize::MAX);
+        let next = writer::next_segment(entries.iter().skip(uploaded), segment_bytes);
+        if next.is_empty() {
+            return Ok(());
+        }
+        let frontier = host.exchange_marks(archive, &Mark::new(&progress, &next)).await;
+        let written = writer::append(archive, partition, &progress, tail, (next, Some(frontier))).await?;
+        host.count(written.1.entry_bytes, 0);
+        (progress, tail) = (written.0, Some(written.1));
+    }
 }
 
 /// One leadership's uploads under one configuration.

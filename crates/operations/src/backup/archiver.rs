@@ -12,7 +12,7 @@ use archive::{Archive, Error};
 use engine::catalog::backup::BackupConfig;
 use engine::id::{NodeId, PartitionId};
 use engine::partition::effect::Reply;
-use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
+use engine::partition::maintenance::{FROZEN_SUPERSEDED, Maintenance, Operation};
 use engine::time::Timestamp;
 use futures_util::future::join;
 use node::{Hub, for_each_leadership};
@@ -20,9 +20,9 @@ use partition::core::Partition;
 use partition::maintenance::{MaintenanceStatus, Signals};
 use partition::messages::Unavailable;
 use procedures::OperationError;
-use procedures::uploader::{Host, Uploader};
+use procedures::uploader::{Host, Uploader, upload_remainder};
 use runtime::observe::codes::{self, Code};
-use runtime::tasks::propagate_panic;
+use runtime::tasks::{join_subtasks, propagate_panic};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -34,6 +34,10 @@ use super::{BackupService, off_runtime};
 
 /// The longest upload interval of a linked hub, which bounds its standby's lag.
 const LINKED_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the former store of a moved backup may delay the first upload to the new one.
+const REMAINDER_WAIT: Duration = Duration::from_secs(3);
+/// How long a leader holds the remainder for that store.
+const REMAINDER_KEEP: Duration = Duration::from_secs(60);
 const CLOCK_POLL: Duration = Duration::from_secs(1);
 const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
 
@@ -71,6 +75,7 @@ struct Leader {
 impl Leader {
     /// Runs one archiver for each backup configuration.
     async fn run(self, mut signals: watch::Receiver<Signals>) {
+        let mut remainders = JoinSet::new();
         while let Ok(Some(generation)) = signals.wait_for(|it| it.backup.is_some()).await.map(|it| it.backup)
         {
             let archiving = Box::pin(self.upload(generation, signals.clone()));
@@ -81,7 +86,43 @@ impl Leader {
                 () = Box::pin(self.report_regularly()) => {}
                 () = Box::pin(self.watch_clock()) => {}
             }
+            let (leader, check) = (self.clone(), *self.disk_check.borrow());
+            remainders.spawn(leader.finish_archive(generation, check));
+            drop(tokio::time::timeout(REMAINDER_WAIT, join_subtasks(&mut remainders)).await);
         }
+    }
+
+    /// Uploads what a move has left of the archive of `generation`. If that fails, a replay reports the gap.
+    async fn finish_archive(self, generation: u64, check: Option<DiskCheck>) {
+        let upload = async {
+            let remainder = self.hub.visit(self.partition, Partition::take_remainder).await?;
+            // Without a check of the disks, this leader has not checked that it owns the archive either.
+            let is_ours = |state: &Maintenance| state.config.generation == generation && check.is_some();
+            let Some(remainder) =
+                remainder.filter(|it| is_ours(&it.state) && it.state.progress.error.is_empty())
+            else {
+                return Ok::<_, OperationError>(());
+            };
+            let archive = self.archive(&remainder.state.config)?;
+            let status = MaintenanceStatus { state: remainder.state.clone(), ..self.local_status().await? };
+            DiskCheck::run(&self.service.node, (self.hub.id(), self.partition), (&archive, &status), check)
+                .await?;
+            self.clock().copy(&archive, &status).await?;
+            Ok(upload_remainder(&self, (&archive, self.partition.0), &remainder, writer::SEGMENT_BYTES)
+                .await?)
+        };
+        let why = match tokio::time::timeout(REMAINDER_KEEP, Box::pin(upload)).await {
+            Ok(Ok(())) => return,
+            Ok(Err(why)) => why.to_string(),
+            Err(_) => format!("no response within {REMAINDER_KEEP:?}"),
+        };
+        let (hub, partition) = (self.hub.name(), self.partition.0);
+        tracing::info!(
+            hub,
+            partition,
+            why,
+            "the former backup location lacks the last entries before the move"
+        );
     }
 
     async fn local_status(&self) -> Result<MaintenanceStatus, Unavailable> {

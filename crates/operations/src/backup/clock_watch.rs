@@ -96,4 +96,17 @@ impl ClockWatch<'_> {
         }
         Ok(self.propose(&status.state.progress, Vec::new()).await?)
     }
+
+    /// Checks the clock, and copies the skews to an archive that the partition has left.
+    pub(super) async fn copy(
+        &self,
+        archive: &Archive,
+        status: &MaintenanceStatus,
+    ) -> Result<(), OperationError> {
+        self.check(status).await?;
+        for skew in self.pending(&status.state.progress) {
+            Skew::from(skew).record(archive).await?;
+        }
+        Ok(())
+    }
 }
