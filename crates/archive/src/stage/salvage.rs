@@ -12,12 +12,14 @@ use engine::partition::effect::{Effect, Reply};
 use engine::partition::maintenance::{Maintain, Operation};
 use engine::partition::view;
 use engine::time::Timestamp;
+use futures_util::future::try_join;
 use platform::Disk;
 
 use super::{Entries, Meter, Source, StagedTable};
 use crate::chain::read_pages;
 use crate::objects::Manifest;
 use crate::partition_log::PartitionLog;
+use crate::timeline::for_partitions;
 use crate::{Archive, Error};
 
 /// An index beyond the end of every log.
@@ -122,6 +124,16 @@ async fn extent(archive: &Archive, partition: u32) -> Result<(u64, u64), Error> 
     Ok((first, if log.check_end(last).is_ok() { last } else { LOG_END }))
 }
 
+/// Whether each partition's log in `later` begins right after its end in `earlier`.
+pub async fn is_continuation(earlier: &Archive, later: &Archive) -> Result<bool, Error> {
+    let follows = |partition| async move {
+        let extents = damage(try_join(extent(earlier, partition), extent(later, partition)).await)?;
+        Ok(extents.is_ok_and(|((_, end), (first, _))| end + 1 == first))
+    };
+    Ok(earlier.partitions == later.partitions
+        && !for_partitions((0..later.partitions).map(follows)).await?.contains(&false))
+}
+
 /// A cursor over a partition's commands that keeps the state before each. After a gap it resumes at the next snapshot.
 #[derive(Debug)]
 pub struct LogScan<'a> {
@@ -129,6 +141,8 @@ pub struct LogScan<'a> {
     file: (&'a Arc<dyn Disk>, &'a Path),
     snapshots: Vec<u64>,
     last: u64,
+    /// The last archived index, or [`LOG_END`] if the store has lost later ones.
+    end: u64,
     /// Whether the next entry should be the one that started the archive.
     expects_start: bool,
     /// The state at the cursor, or at a later snapshot if no earlier one is usable.
@@ -152,6 +166,7 @@ impl<'a> LogScan<'a> {
             file,
             snapshots: snapshots(archive, partition).await?,
             last: range.1,
+            end,
             expects_start: after == 0,
             table: None,
             gaps: Vec::new(),
@@ -198,7 +213,12 @@ impl<'a> LogScan<'a> {
             let IntactEntries { archive, partition, meter, range: (position, _), .. } = self.entries;
             let next = self.snapshots.iter().copied().find(|it| position < *it && *it <= self.last);
             let through = next.map_or_else(|| "on".to_owned(), |it| format!("to {it}"));
-            self.gaps.push(format!("the entries from {} {through} cannot be read: {error}", position + 1));
+            self.gaps.push(match position >= self.end {
+                true => {
+                    format!("its log ends at entry {}, but the hub reached entry {}", self.end, self.last)
+                }
+                false => format!("the entries from {} {through} cannot be read: {error}", position + 1),
+            });
             let Some(next) = next else { return Ok(None) };
             self.entries = IntactEntries::new(archive, partition, (next, self.last), meter);
             self.expects_start = false;

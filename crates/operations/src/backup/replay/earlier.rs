@@ -42,6 +42,9 @@ impl BackupService {
         remembered: Timestamp,
         found: &mut [Found],
     ) -> Result<(), OperationError> {
+        if !found.iter().any(Found::is_pending) {
+            return Ok(());
+        }
         let verb = AdminOp::ReplayBackup.rules().verb;
         let visit = |event: &AuditEventView| {
             if event.verb == verb

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::Omission;
 use archive::history::{Cause, Histories, Record};
 use archive::restarts::Restart;
-use archive::stage::salvage::{LOG_END, LogScan};
+use archive::stage::salvage::{LOG_END, LogScan, is_continuation};
 use archive::stage::{Entries, Meter};
 use archive::{Archive, Bucket, Error, Timeline, link, show_time};
 use engine::catalog::HubView;
@@ -30,6 +30,8 @@ use crate::backup::{BackupService, LOCATION_WAIT, manage};
 
 /// How long a running hub has to upload its pending entries.
 const FLUSH_WAIT: Duration = Duration::from_secs(30);
+/// How long two stores have to show that their logs connect.
+const CONTINUATION_WAIT: Duration = Duration::from_secs(30);
 
 /// An archived command that is not applied yet.
 pub(in crate::backup) struct Logged<'a> {
@@ -144,7 +146,7 @@ impl BackupService {
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
-        let connection = Box::pin(self.connect_source(name, &ancestry, &current, &hubs)).await;
+        let connection = Box::pin(self.connect_source(name, (&ancestry, &moves), &current, &hubs)).await;
         let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
         let recovered =
             recoveries.into_iter().filter(RecoveryJob::has_founded).map(|it| it.backup.archive).collect();
@@ -193,7 +195,7 @@ impl BackupService {
     async fn connect_source(
         &self,
         name: &str,
-        ancestry: &Ancestry,
+        (ancestry, moves): (&Ancestry, &Moves),
         current: &str,
         hubs: &[HubView],
     ) -> Result<Option<Record>, String> {
@@ -201,6 +203,9 @@ impl BackupService {
         let is_elsewhere = ancestry.0.len() > 1 && ancestry.0.iter().all(|it| it.archive != root);
         let origin = origin_with(hubs, &root);
         let Some(Origin { url, .. }) = origin.filter(|_| is_elsewhere) else { return Ok(None) };
+        if let Some(why) = moves.unread.get(url) {
+            return Err(format!("{url} cannot be read: {why}"));
+        }
         let connect = async {
             let histories = self.stores.histories(url, name).await?;
             let Some(history) = histories.of_archive(&root) else {
@@ -331,6 +336,8 @@ impl HubLog<'_> {
             coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
             let caveats = Caveats::load(&archive).await?;
             coverage.caveats.push(caveats.clone());
+            let follows_gap = self.moves.arrivals.contains_key(&span.archive)
+                && !Box::pin(self.is_seamless(&span.archive)).await;
             let times = |at| self.ancestry.restore_times(&span.archive, at);
             let reader = SpanReader {
                 archive: archive.clone(),
@@ -340,8 +347,7 @@ impl HubLog<'_> {
                 until,
                 start: times(&span.after).min(),
                 end: until.into_iter().chain(times(&span.through).max()).min(),
-                expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current)
-                    || self.moves.arrivals.contains(&span.archive),
+                expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current) || follows_gap,
                 scratch: self.service.scratch(),
                 meter: Arc::clone(&self.meter),
             };
@@ -355,7 +361,8 @@ impl HubLog<'_> {
                 exact_through: at,
                 recorded: caveats.restarts.into_iter().find(|it| it.to > at),
             }));
-            if !freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it))) {
+            let is_final = freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it)));
+            if !is_final && !Box::pin(self.is_continued(&span.archive)).await {
                 let is_covered = is_flushed || until.is_some_and(|until| until <= coverage.through);
                 coverage
                     .unknown
@@ -367,6 +374,24 @@ impl HubLog<'_> {
             }
         }
         Ok((visitor, coverage))
+    }
+
+    /// Whether the store shows that no entry is missing between an archive and the one from which the backup has moved.
+    async fn is_seamless(&self, arrival: &str) -> bool {
+        let check = async {
+            let (earlier, _) = self.open(self.moves.arrivals.get(arrival)?).await.ok()?.ok()?;
+            let (later, _) = self.open(arrival).await.ok()?.ok()?;
+            is_continuation(&earlier, &later).await.ok()
+        };
+        tokio::time::timeout(CONTINUATION_WAIT, Box::pin(check)).await == Ok(Some(true))
+    }
+
+    /// Whether a move has ended an archive, and the next one begins where it ends.
+    async fn is_continued(&self, archive: &str) -> bool {
+        match self.moves.arrivals.iter().find(|(_, left)| *left == archive) {
+            Some((arrival, _)) => self.is_seamless(arrival).await,
+            None => false,
+        }
     }
 
     /// Whether a partition accepts no request after a freeze with this reason.

@@ -94,7 +94,8 @@ impl BackupService {
                 let names = (&*target.name, &*receipt.archive);
                 Box::pin(self.refuse_submitted(names, self.keys_remembered_since(), &mut found)).await?;
                 receipt.warnings.push(format!(
-                    "a request that its client retried over ten minutes ago would take effect twice: {why}"
+                    "a request that its client retried or another cluster replayed over ten minutes ago would take effect \
+                     twice: {why}"
                 ));
             }
             let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();

@@ -15,8 +15,8 @@ pub(super) struct Moves {
     pub(super) locations: BTreeMap<String, String>,
     /// For each archive that a move has ended, the location in which the hub continued.
     departures: BTreeMap<String, String>,
-    /// The archives that a move has started.
-    pub(super) arrivals: Vec<String>,
+    /// For each archive that a move has started, the last known one before it.
+    pub(super) arrivals: BTreeMap<String, String>,
     /// Why a location could not be read.
     pub(super) unread: BTreeMap<String, String>,
 }
@@ -27,7 +27,7 @@ impl Moves {
         let to = self.departures.get(archive)?;
         Some(match self.unread.get(to) {
             Some(why) => format!("the backup then moved to {to}, which cannot be read: {why}"),
-            None => format!("the backup then moved to {to}, whose log starts at its first snapshot"),
+            None => format!("the backup then moved to {to}, which lacks them too"),
         })
     }
 
@@ -70,7 +70,7 @@ impl Moves {
                 record.set_cause(Cause::Enabled);
                 (record.parent, record.cut, record.cut_at) = (left.archive.clone(), Vec::new(), None);
                 record.recovered.clear();
-                self.arrivals.push(record.archive.clone());
+                self.arrivals.insert(record.archive.clone(), left.archive.clone());
             }
         }
     }

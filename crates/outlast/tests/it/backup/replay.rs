@@ -102,15 +102,54 @@ fn a_replay_and_its_repeat_follow_a_backup_through_its_locations() {
     move_to(&here);
     replace(&server, &first);
     move_to(&away);
-    let receipt = incomplete(&server);
-    assert!(receipt["unknown"].to_string().contains(&format!("moved to {away}")), "{receipt}");
+    run(&server, "backup replay orders --yes");
     assert_eq!(instances(&server, "orders"), ["first", "moved"]);
     move_to(&here);
 
     // The hub has forgotten the key, so only the other location shows the first replay.
     clocks::set_clock(&scratch, "+3600");
     create(&server, "orders");
-    assert_eq!(field(&incomplete(&server)["commands"], "outcome"), ["present"]);
+    assert_eq!(field(&run(&server, "backup replay orders --yes")["commands"], "outcome"), ["present"]);
+}
+
+/// Uploads happen only on request.
+const SELDOM: Settings = &[("OUTLAST_BACKUP__INTERVAL", "10m")];
+
+#[test]
+fn a_move_uploads_the_last_requests_to_the_former_location() {
+    let scratch = Scratch::new();
+    let server = Server::start_with(&scratch.join("data"), SELDOM);
+    let [here, away] = ["here", "away"].map(|it| file_url(&scratch.join(it)));
+    let first = back_up(&server, 2, &here);
+    start(&server, "orders", "before");
+    run(&server, &format!("backup enable orders --to {away}"));
+    start(&server, "orders", "after");
+    create(&server, "orders");
+
+    run(&server, &format!("hub restore orders --from {here} --as left --no-preview --yes"));
+    assert_eq!(instances(&server, "left"), ["before", "first"]);
+    run(&server, &format!("hub restore orders --from {here} --at {first} --replace --no-preview --yes"));
+    run(&server, "hub thaw orders --yes");
+    assert_eq!(run(&server, "backup replay orders --yes")["complete"], true);
+    assert_eq!(instances(&server, "orders"), ["after", "before", "first"]);
+}
+
+#[test]
+fn a_replay_is_incomplete_if_the_former_location_has_refused_the_last_requests() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", FREQUENT);
+    let (first, away) = (back_up(&server, 1, "s3://bucket"), file_url(&scratch.join("away")));
+    bucket.deny("data", &["/log/"]);
+    start(&server, "orders", "before");
+    run(&server, &format!("backup enable orders --to {away}"));
+    start(&server, "orders", "after");
+    create(&server, "orders");
+    bucket.deny("data", &[]);
+
+    run(&server, &format!("hub restore orders --from s3://bucket --at {first} --replace --no-preview --yes"));
+    run(&server, "hub thaw orders --yes");
+    assert!(incomplete(&server)["unknown"].to_string().contains(&format!("moved to {away}")));
+    assert_eq!(instances(&server, "orders"), ["after", "first"]);
 }
 
 #[test]

@@ -265,7 +265,10 @@ impl World {
         self.back_up_elsewhere();
         let state = self.owner.client().instances("orders");
         self.history.live().assert_state("the moved hub", &state, Timestamp::MAX, Timestamp::MAX);
+        let rolled_back = self.history.rolled_back.clone();
         self.history.branch(state);
+        self.history.rolled_back = rolled_back;
+        self.history.may_lack_log |= self.fault.is_some();
         if is_lost {
             self.back_up("");
             self.join();

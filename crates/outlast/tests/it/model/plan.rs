@@ -146,10 +146,8 @@ impl Plan {
         let may_fail_back = self.ran_since(&restores, &[ReturnCopy, RaceCopy, MoveUnlinked])
             && !self.ran_since(&[Link], &[Unlink])
             && self.ran_since(&restores, &[Link]);
-        let may_replay = self.ran_since(
-            &rollbacks,
-            &[Recreate, Replay, SwitchOver, MoveBackup, MoveUnlinked, RaceCopy, Unlink],
-        );
+        let may_replay =
+            self.ran_since(&rollbacks, &[Recreate, Replay, SwitchOver, MoveBackup, RaceCopy, Unlink]);
         let has_store = !self.ran_since(&[LoseRegion], &[ReturnOwner]);
         let table = [
             (Write, 2, true),
