@@ -171,6 +171,10 @@ impl ObjectStores {
         }
         let own = stored.of_archive(&config.archive);
         let is_open = own.is_some_and(|it| it.is_written_by(&config.archive));
+        // A new owner may have ended it since the last ownership check.
+        if own.is_some() && !is_open && !self.is_fenced(view).await? {
+            self.check_ownership(view, &config.url).await?;
+        }
         // A fenced hub goes on only to point its open history to the owner.
         let is_fenced = self.is_fenced(view).await?;
         if !is_open && (is_fenced || config.is_enabled()) {

@@ -295,22 +295,21 @@ fn recover_north(nodes: &mut Nodes) -> Value {
 #[test]
 fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() {
     let (mut nodes, [old, new]) = miss_a_move();
-    let mut other = Server::start(&nodes.scratch.join("other"));
+    let other = Server::start(&nodes.scratch.join("other"));
     run(&other, &format!("cluster restore --from {new} --yes"));
     run(&other, "hub thaw orders --yes");
-    // While it runs, the new owner may end the survivor's history before the survivor reads the new location.
-    other.stop();
     let missed = recover_north(&mut nodes)["missed"].take();
     assert!(missed.to_string().contains("another cluster has owned"), "{missed}");
     let north = &nodes.running["north"];
     run(north, "recovery decide orders keep --yes");
     north.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
-    refused(north, "hub thaw orders --yes", &format!("--from {new}"));
+    // The new owner may have ended the survivor's history before the survivor read the new location.
+    let advice = refused(north, "hub thaw orders --yes", "outlast backup list orders --from");
+    assert!(advice.contains(&new) || advice.contains(&old), "{advice}");
     refused(north, "--hub orders instance start unhandled", "OL-6");
     north.poll_json(&words("backup list orders"), |it| {
         it["history"].as_array().is_some_and(|all| all.iter().filter(|it| it["moved_to"] == new).count() == 2)
     });
-    other.restart();
     start(&other, "orders", "taken");
     run(&other, "backup create orders");
 
@@ -329,6 +328,26 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     );
     run(&other, "hub restore orders --replace --no-preview --yes");
     assert_eq!(instances(&other, "orders"), ["back", "kept", "moved", "taken"]);
+}
+
+#[test]
+fn a_survivor_whose_only_known_store_is_lost_says_so_and_restores_from_the_new_one() {
+    let (mut nodes, [old, new]) = miss_a_move();
+    std::fs::remove_dir_all(nodes.scratch.join("old")).unwrap();
+    let unknown = format!("it is unknown whether {old} holds newer");
+    assert!(recover_north(&mut nodes)["missed"].to_string().contains(&unknown));
+    let north = &nodes.running["north"];
+    let list =
+        north.poll_json(&words("recovery list"), |it| it["recoveries"][0]["stage"] == "awaiting_decision");
+    let receipt = run(north, &format!("recovery show {}", list["recoveries"][0]["id"]));
+    assert!(receipt["missed"].to_string().contains(&unknown), "{receipt}");
+
+    run(north, &format!("hub restore orders --from {new} --replace --no-preview --yes"));
+    run(north, "hub thaw orders --yes --accept-single-copy");
+    run(north, &format!("backup enable orders --to {new}"));
+    start(north, "orders", "later");
+    run(north, "backup create orders");
+    assert_eq!(instances(north, "orders"), ["kept", "later", "moved"]);
 }
 
 #[test]
