@@ -292,18 +292,20 @@ impl Recovered {
         } else if last.cause() == Cause::Deleted {
             local.filter(|it| it.deleted.is_none())?;
             omission(
-                format!("task hub {name:?} was deleted at {at}, and is back"),
+                format!("task hub {name:?} was deleted at {at}, but the survivors still have it"),
                 format!("outlast hub delete {hub}"),
             )
         } else if self.known(name) == Some(archive) && last.moved_to.is_empty() {
             omission(
-                format!("the backup of task hub {name:?} was disabled at {at}, and is enabled again"),
+                format!(
+                    "the backup of task hub {name:?} was disabled at {at}, but the survivors have it enabled"
+                ),
                 list(url),
             )
         } else if self.known(name) == Some(archive) {
             let to = &last.moved_to;
             omission(
-                format!("the backup of task hub {name:?} moved to {to} at {at}, and is back in {url}"),
+                format!("the backup of task hub {name:?} moved to {to} at {at}, but the survivors use {url}"),
                 list(to),
             )
         } else {

@@ -95,7 +95,11 @@ fn hub_steps(missed: &[api::Omission], decisions: &[String], survivors: usize) -
     let (mut steps, mut undecided) = (Vec::new(), decisions.to_vec());
     // Placement keeps a single replica in a cluster of two nodes.
     let (how, flag) = if survivors < 3 { (" on one replica", " --accept-single-copy") } else { ("", "") };
-    for (problem, remedy) in missed.iter().filter_map(|it| Some((&it.problem, it.remedy.as_ref()?))) {
+    for api::Omission { problem, remedy } in missed {
+        let Some(remedy) = remedy else {
+            steps.push(format!("check by hand: {}", cell::plain(problem)));
+            continue;
+        };
         steps.push(format!("{}:  {}", cell::plain(problem), cell::plain(remedy)));
         let words = Vec::from_iter(remedy.split(' '));
         if let [_, "hub", "restore", hub, .., "--replace"] | [_, "hub", "restore", .., "--as", hub] =
@@ -132,5 +136,11 @@ mod tests {
                 "recovery decide d keep"
             ]
         );
+    }
+
+    #[test]
+    fn a_problem_without_a_remedy_precedes_the_decision() {
+        let missed = [api::Omission { problem: "unread store".to_owned(), remedy: None }];
+        assert_eq!(hub_steps(&missed, &["a".to_owned()], 3)[0], "check by hand: unread store");
     }
 }

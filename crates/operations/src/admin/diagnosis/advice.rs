@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use api::NextStep;
-use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
+use engine::catalog::recovery::{RecoveryJob, RecoveryStage, Trigger};
 use engine::catalog::{CATALOG, PlacementView};
 use engine::id::{Lineage, PartitionId};
 use engine::recovery::{Condition, Refusal, Survivors};
@@ -151,8 +151,12 @@ fn of_recovery(job: &RecoveryJob) -> NextStep {
         } else {
             ""
         };
+        let missed = match job.trigger() == Trigger::Offline {
+            true => ", which names any newer backup than the survivors' data",
+            false => "",
+        };
         let state = format!(
-            "is frozen because data loss is {}. Read `outlast recovery show {id}`, then keep what survived{other}",
+            "is frozen because data loss is {}. Read `outlast recovery show {id}`{missed}, then keep what survived{other}",
             job.loss()
         );
         (state, format!("outlast recovery decide {hub} keep"))

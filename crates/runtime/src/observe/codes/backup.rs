@@ -4,7 +4,7 @@ super::codes! { BACKUP_CODES
     Error HUB_FROZEN "OL-6001" "task hub is frozen" {
         "The hub was frozen by an operator, was just restored or recovered, is being replaced, or was taken over by a restored cluster."
         "Nothing was changed. Reads work. Writes are refused, and no work, timers, schedules or webhooks run."
-        "Retry later. `outlast backup status HUB` shows the reason, and `outlast hub thaw HUB` resumes the hub. After a recovery, use `outlast recovery decide`."
+        "Retry later. `outlast backup status HUB` shows the reason. `outlast hub thaw HUB` ends a manual freeze or a restore, and `outlast recovery decide` a recovery. After a takeover, send requests to the new owner."
     }
     Error BACKUP_URL_INVALID "OL-6002" "backup location is invalid" {
         "The URL, or the node's settings for that kind of store, cannot be used."
