@@ -10,9 +10,9 @@ use std::time::Duration;
 use archive::objects::ClusterRecovery;
 use control::Layout;
 use engine::time::Timestamp;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use node::jobs::{Job, JobError, JobSpec, Next};
 use peers::identity::files::NodeRecord;
 use procedures::OperationError;
@@ -89,26 +89,34 @@ impl Announcer {
         self.due.extend(locations.iter().map(|it| (it.clone(), now + POLL_EVERY)));
         let mut exchanges = FuturesUnordered::new();
         for (url, role) in &locations {
-            exchanges.push(self.is_expelled_in(url, *role));
+            exchanges.push(self.is_expelled_in(url, *role).map(move |outcome| (url, *role, outcome)));
         }
-        while let Some(is_expelled) = exchanges.next().await {
-            if is_expelled {
-                return true;
+        let mut failed = Vec::new();
+        while let Some((url, role, outcome)) = exchanges.next().await {
+            match outcome {
+                Some(true) => return true,
+                None if role == Role::Current => failed.push((url.clone(), role)),
+                Some(false) | None => {}
             }
         }
+        drop(exchanges);
+        // Until the store has the receipt, nothing may stop the dead nodes. A former one may be gone permanently.
+        let retry = now + node.config().backup.interval.min(POLL_EVERY);
+        self.due.extend(failed.into_iter().map(|it| (it, retry)));
         false
     }
 
-    async fn is_expelled_in(&self, url: &str, role: Role) -> bool {
+    /// `None` if the store fails.
+    async fn is_expelled_in(&self, url: &str, role: Role) -> Option<bool> {
         if role != Role::Current {
-            return matches!(timeout(LOCATION_WAIT, self.exchange(url, role)).await, Ok(Ok(true)));
+            return timeout(LOCATION_WAIT, self.exchange(url, role)).await.ok()?.ok();
         }
         let outcome = self.exchange(url, role).await;
         if let (Err(error), Some(_)) = (&outcome, &self.receipt) {
             let code = codes::RECOVERY_NOT_RECORDED.id;
             tracing::warn!(code, url, %error, "cannot confirm the record of the cluster recovery");
         }
-        outcome.unwrap_or(false)
+        outcome.ok()
     }
 
     /// Records this node's receipt unless the store has one as recent. Returns whether the store's record expels this node.
