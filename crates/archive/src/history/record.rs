@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use engine::catalog::backup::CutPoint;
+use engine::catalog::recovery::{PartitionRecovery, RecoveryJob};
 use engine::partition::command::Moment;
+use engine::recovery::Position;
 use engine::time::Timestamp;
 
 /// Why a record was written.
@@ -130,12 +132,24 @@ pub struct Record {
     /// other locations of its cluster instead, because the hub may have moved from or to any of them.
     #[prost(string, repeated, tag = "17")]
     pub former_locations: Vec<String>,
+    /// After a recovery: the last entry that each recovered partition kept. `parent` may show that it was committed.
+    #[prost(btree_map = "uint32, message", tag = "18")]
+    pub tails: BTreeMap<u32, Position>,
 }
 
 impl Record {
     /// [`Self::at`].
     pub fn time(&self) -> Timestamp {
         self.at.into()
+    }
+
+    /// Notes what a recovery has kept of the archive that it closed.
+    pub fn add_recovery(&mut self, job: &RecoveryJob) {
+        self.parent.clone_from(&job.backup.archive);
+        for PartitionRecovery { partition, selected, .. } in &job.partitions {
+            self.recovered.insert(*partition, selected.commit);
+            self.tails.insert(*partition, selected.last);
+        }
     }
 
     /// A later event of the same archive.

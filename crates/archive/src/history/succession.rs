@@ -217,8 +217,7 @@ impl LocalCatalog {
             // Newest first, so that the earliest branch point stays.
             for job in recoveries().rev().filter(|it| it.lineage > previous.lineage) {
                 record.set_cause(Cause::Recovered);
-                record.parent.clone_from(&job.backup.archive);
-                record.recovered.extend(job.partitions.iter().map(|it| (it.partition, it.selected.commit)));
+                record.add_recovery(job);
             }
         } else if let Some(origin) = &hub.origin {
             let source = origin.taken_url().to_owned();

@@ -11,6 +11,7 @@ use engine::partition::command::{Command, Entry};
 use engine::partition::effect::{Effect, Reply};
 use engine::partition::maintenance::{Maintain, Operation};
 use engine::partition::view;
+use engine::recovery::Position;
 use engine::time::Timestamp;
 use futures_util::future::try_join;
 use platform::Disk;
@@ -112,6 +113,31 @@ pub async fn committed_end(archive: &Archive, partition: u32) -> Result<u64, Err
     let last = damage(PartitionLog::load(archive, partition).await?.at_or_before(u64::MAX).await)?;
     let head = archive.head(partition).await?.map_or(0, |it| it.index);
     Ok(last.ok().flatten().map_or(head, |it| it.index.max(head)))
+}
+
+/// How far a recovered log is the archived one. It was committed through `commit`, and its tail ended at `last`.
+///
+/// The result lies beyond the archive's end if the tail does, because that part may have been acknowledged too.
+pub async fn kept_through(
+    archive: &Archive,
+    partition: u32,
+    commit: u64,
+    last: Position,
+) -> Result<u64, Error> {
+    let (meter, mut kept) = (Meter::default(), commit);
+    let mut entries = IntactEntries::new(archive, partition, (commit, last.index), &meter);
+    while let Some((id, _)) = entries.next().await? {
+        if id.term > last.term {
+            return Ok(kept);
+        }
+        // Logs that share an entry share all earlier ones.
+        if id.term == last.term {
+            kept = id.index;
+        }
+    }
+    // Without a later term in the archive, the leader of the last term had all of its entries.
+    let is_prefix = committed_end(archive, partition).await? <= entries.range.0;
+    Ok(if is_prefix { last.index } else { kept })
 }
 
 /// The first and the last index of a partition's archived log, as far as its segments show them.

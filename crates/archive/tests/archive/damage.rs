@@ -1,10 +1,11 @@
 //! Missing, truncated, altered, moved and newer objects are reported by name.
 
 use archive::objects::Segment;
-use archive::stage::salvage::{committed_end, intact_end};
+use archive::stage::salvage::{committed_end, intact_end, kept_through};
 use archive::{Error, frame};
 use engine::catalog::CLUSTER_VERSION;
 use engine::partition::command::{Command, Entry, ReceiveMessages};
+use engine::recovery::Position;
 use prost::Message;
 
 use crate::support::{MemoryStore, Objects, hub, sample, segment_path, wait};
@@ -130,4 +131,18 @@ fn the_intact_part_of_a_log_ends_before_its_first_damaged_segment() {
     store.objects().retain(|path, _| !path.contains("/pages/"));
     assert_eq!(end(), Ok((None, true)));
     assert_eq!(wait(committed_end(&leader.archive, 0)), Ok(last));
+}
+
+#[test]
+fn a_recovered_tail_counts_as_far_as_the_archive_shares_it_or_ends() {
+    let (store, [mut leader]) = hub();
+    let commit = leader.work(1).upload().state().0;
+    let middle = leader.work(2).upload().state().0;
+    let end = leader.work(3).upload().state().0;
+    let kept =
+        |term, index| wait(kept_through(&leader.archive, 0, commit, Position { term, index })).unwrap();
+    assert_eq!([kept(1, middle), kept(1, end + 2), kept(2, end + 2)], [middle, end + 2, end + 2]);
+    assert_eq!(kept(0, end), commit, "a later leader has replaced the tail");
+    store.objects().remove(&segment_path(0, commit + 1));
+    assert_eq!(kept(1, end), commit);
 }

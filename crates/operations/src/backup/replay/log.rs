@@ -6,12 +6,12 @@ use std::time::Duration;
 use api::Omission;
 use archive::history::{Cause, Histories, Record};
 use archive::restarts::Restart;
-use archive::stage::salvage::{LOG_END, LogScan, is_continuation};
-use archive::stage::{Entries, Meter};
-use archive::{Archive, Bucket, Error, Timeline, link, show_time};
+use archive::stage::Meter;
+use archive::stage::salvage::{LOG_END, LogScan, is_continuation, kept_through};
+use archive::{Archive, Error, Timeline, link, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{Origin, RestoreJob, RestoreStage};
-use engine::catalog::recovery::{PartitionRecovery, RecoveryJob};
+use engine::catalog::recovery::RecoveryJob;
 use engine::id::LogId;
 use engine::partition::command::{Command, Entry};
 use engine::partition::maintenance::{
@@ -140,14 +140,16 @@ impl BackupService {
             if let Some(hub) = writer(&record.archive).filter(|_| record.parent.is_empty()) {
                 add_parent(record, hub, &recoveries);
             }
-            let url = moves.locations.get(&record.parent).unwrap_or(&url);
-            Box::pin(self.refine_recovery(record, url, &recoveries)).await?;
         }
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
         let connection = Box::pin(self.connect_source(name, (&ancestry, &moves), &current, &hubs)).await;
         let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
+        for record in &mut ancestry.0 {
+            let url = moves.locations.get(&record.parent).unwrap_or(&url);
+            Box::pin(self.refine_recovery(record, url, &recoveries)).await?;
+        }
         let recovered =
             recoveries.into_iter().filter(RecoveryJob::has_founded).map(|it| it.backup.archive).collect();
         Ok(HubLog {
@@ -177,15 +179,14 @@ impl BackupService {
         if !jobs.is_empty() && jobs.iter().all(|it| it.loss() == Loss::Impossible) {
             record.recovered.clear();
         }
-        let parts: Vec<&PartitionRecovery> = jobs.into_iter().flat_map(|it| &it.partitions).collect();
-        for part in parts {
-            if let Some(index) =
-                record.recovered.get_mut(&part.partition).filter(|it| **it == part.selected.commit)
-            {
-                match Box::pin(keep_tail(&self.stores.bucket(url)?, &record.parent, part, index)).await {
-                    Err(error) if !error.is_damage() => return Err(error.into()),
-                    Ok(()) | Err(_) => {}
+        for (partition, index) in &mut record.recovered {
+            let Some(last) = record.tails.get(partition).filter(|last| *index < last.index) else { continue };
+            match self.stores.bucket(url)?.open(&record.parent).await {
+                Ok((archive, _)) => {
+                    *index = Box::pin(kept_through(&archive, *partition, *index, *last)).await?
                 }
+                Err(error) if error.is_damage() => {}
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(())
@@ -233,32 +234,10 @@ fn add_parent(record: &mut Record, hub: &HubView, recoveries: &[RecoveryJob]) {
         .iter()
         .filter(|it| it.hub == hub.id.0 && it.has_founded() && it.loss() != Loss::Impossible);
     if let Some(job) = jobs.rfind(|it| it.backup.is_enabled() && it.backup.archive != record.archive) {
-        record.parent.clone_from(&job.backup.archive);
-        record.recovered = job.partitions.iter().map(|it| (it.partition, it.selected.commit)).collect();
+        record.add_recovery(job);
     } else if let Some(origin) = hub.origin.clone() {
         (record.parent, record.cut) = (origin.archive, origin.cut);
     }
-}
-
-/// Raises a recovered partition's commit `index` over the archived entries that its uncommitted tail has kept.
-async fn keep_tail(
-    bucket: &Bucket,
-    archive: &str,
-    part: &PartitionRecovery,
-    index: &mut u64,
-) -> Result<(), Error> {
-    let (last, meter) = (part.selected.last, Meter::default());
-    if *index < last.index {
-        let (archive, _) = bucket.open(archive).await?;
-        let mut entries = Entries::open(&archive, part.partition, (*index, last.index), &meter).await?;
-        while let Some((id, _)) = entries.next_entry().await? {
-            // Logs that share an entry share all earlier ones.
-            if id.term == last.term {
-                *index = id.index;
-            }
-        }
-    }
-    Ok(())
 }
 
 /// `None` if the archive has no such cut.
