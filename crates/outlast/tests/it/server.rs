@@ -110,9 +110,14 @@ impl Server {
 
     /// The full HTTP response, including its head.
     pub(crate) fn get(&self, path: &str) -> String {
+        self.request("GET", path)
+    }
+
+    /// The same for any method, without a body.
+    pub(crate) fn request(&self, method: &str, path: &str) -> String {
         let mut stream = TcpStream::connect(self.http).expect("it listens");
         stream
-            .write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())
+            .write_all(format!("{method} {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())
             .expect("it reads");
         let mut response = String::new();
         stream.read_to_string(&mut response).expect("it answers");

@@ -1,6 +1,6 @@
 //! Which parts of which archives a hub's state descends from, and which a restore or recovery rolled back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use archive::history::{Cause, Record};
 use archive::stage::salvage::LOG_END;
@@ -26,10 +26,10 @@ impl Bound {
         self.indexes.get(&partition).copied().unwrap_or(self.others)
     }
 
-    fn later(&self, other: &Self) -> Self {
+    fn merge(&self, other: &Self, pick: fn(u64, u64) -> u64) -> Self {
         let partitions = self.indexes.keys().chain(other.indexes.keys());
-        let indexes = partitions.map(|it| (*it, self.of(*it).max(other.of(*it)))).collect();
-        Self { indexes, others: self.others.max(other.others) }
+        let indexes = partitions.map(|it| (*it, pick(self.of(*it), other.of(*it)))).collect();
+        Self { indexes, others: pick(self.others, other.others) }
     }
 }
 
@@ -55,7 +55,10 @@ impl Span {
 
 /// How far `spans` reach into an archive.
 pub(super) fn reach(spans: &[Span], archive: &str) -> Bound {
-    spans.iter().filter(|it| it.archive == archive).fold(Bound::START, |bound, it| bound.later(&it.through))
+    spans
+        .iter()
+        .filter(|it| it.archive == archive)
+        .fold(Bound::START, |bound, it| bound.merge(&it.through, u64::max))
 }
 
 /// The first record of each archive.
@@ -94,6 +97,28 @@ impl Ancestry {
             through.indexes.extend(&record.recovered);
             spans.insert(0, Span { archive: record.parent.clone(), after: Bound::START, through });
         }
+        spans
+    }
+
+    /// Adds to `recent`, the last spans that led to `current`, all that `current` has and one of the `branches` lacks.
+    ///
+    /// A branch may hold a replay of any request that it lacks. One without a common ancestor adds nothing.
+    pub(super) fn since_branching(
+        &self,
+        current: &str,
+        recent: &[Span],
+        branches: &BTreeSet<&str>,
+    ) -> Vec<Span> {
+        let related = branches.iter().filter(|it| self.root(it) == self.root(current));
+        let branches = Vec::from_iter(related.map(|it| self.leading_to(it)));
+        let mut spans = self.leading_to(current);
+        for span in &mut spans {
+            let start =
+                recent.iter().find(|it| it.archive == span.archive).map_or(Bound::END, |it| it.after.clone());
+            span.after =
+                branches.iter().fold(start, |bound, it| bound.merge(&reach(it, &span.archive), u64::min));
+        }
+        spans.retain(|it| !it.is_empty() || recent.iter().any(|other| other.archive == it.archive));
         spans
     }
 
@@ -184,7 +209,7 @@ impl Ancestry {
             }
             if self.position(&record.parent).is_some() {
                 let (cut, recovered) = (record.cut.clone(), record.recovered.clone());
-                return Some(Record { cut, recovered, ..child(&record.parent) });
+                return Some(Record { cut, recovered, tails: record.tails.clone(), ..child(&record.parent) });
             }
         }
         None
@@ -224,6 +249,19 @@ mod tests {
         let covered = [window, ancestry.leading_to("c")].concat();
         assert_eq!(ranges(&ancestry.beyond("a", &covered), 0), [("a", 20, LOG_END)]);
         assert_eq!(ranges(&ancestry.rolled_back("c", &["b".to_owned()]).unwrap(), 0), [("a", 10, LOG_END)]);
+    }
+
+    #[test]
+    fn a_search_for_repeats_starts_where_the_branches_part() {
+        let ancestry = Ancestry(vec![restored("a", "", 0), restored("b", "a", 10), restored("c", "a", 20)]);
+        let recent = [Span::rest("c", Bound::START)];
+        for (branch, expected) in [
+            ("b", vec![("a", 10, 20), ("c", 0, LOG_END)]),
+            ("a", vec![("c", 0, LOG_END)]),
+            ("unrelated", vec![("c", 0, LOG_END)]),
+        ] {
+            assert_eq!(ranges(&ancestry.since_branching("c", &recent, &[branch].into()), 0), expected);
+        }
     }
 
     #[test]

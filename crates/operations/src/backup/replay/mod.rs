@@ -217,7 +217,9 @@ impl BackupService {
         self.stores.archive_of(target)?;
         let keys: BTreeMap<_, _> =
             found.iter().filter(|it| it.is_pending()).map(|it| (it.key, None)).collect();
-        let (spans, began) = own.kept_since(since).await?;
+        let (recent, began) = own.kept_since(since).await?;
+        let branches = found.iter().filter(|it| it.is_pending()).map(|it| it.archive.as_str()).collect();
+        let spans = own.ancestry.since_branching(&own.current, &recent, &branches);
         let (Tally { keys, .. }, mut coverage) = own.read(&spans, None, Tally { keys, requests: 0 }).await?;
         let remembered = self.keys_remembered_since();
         for command in found.iter_mut().filter(|it| it.is_pending()) {

@@ -42,8 +42,14 @@ fn key_of(command: &mut Command) -> Option<Key> {
     Some(blake3::hash(format!("{counter} {fingerprint:?} {source}").as_bytes()).into())
 }
 
+/// The id with which a replay sends a request that has no key of its own.
+fn replay_id(archive: &str, position: &str) -> RequestId {
+    RequestId { source: format!("replay:{archive}:{position}"), counter: 0 }
+}
+
 /// A selected command.
 pub(super) struct Found {
+    pub(super) archive: String,
     pub(super) at: Timestamp,
     pub(super) id: InstanceId,
     pub(super) key: Key,
@@ -120,7 +126,7 @@ impl Scan {
             return Ok(());
         };
         let Some(request) = client_request((partition, index), at, &command) else { return Ok(()) };
-        let own_id = format!("replay:{archive}:{}", request.position);
+        let own_id = replay_id(archive, &request.position);
         let (key, is_repeat) = self.assign_key(&mut command, own_id, archive, applied.is_some());
         let log = if archive == self.receipt.archive {
             partition.to_string()
@@ -161,7 +167,7 @@ impl Scan {
             self.started.insert(text.clone());
         }
         let listed = ReplayedCommand { position, at: time, kind, id: text, name, outcome, error };
-        self.found.push(Found { at, id, key, spooled, listed });
+        self.found.push(Found { archive: archive.to_owned(), at, id, key, spooled, listed });
         Ok(())
     }
 
@@ -169,7 +175,7 @@ impl Scan {
     fn assign_key(
         &mut self,
         command: &mut Command,
-        own_id: String,
+        own_id: RequestId,
         archive: &str,
         is_verified: bool,
     ) -> (Key, bool) {
@@ -179,7 +185,7 @@ impl Scan {
         if let Some(request) = command.request_mut()
             && (is_reused || self.request.options.again || request.as_ref().is_none_or(|it| it.counter > 0))
         {
-            *request = Some(RequestId { source: own_id, counter: 0 });
+            *request = Some(own_id);
         }
         let key = key_of(command).unwrap_or_default();
         self.seen.insert(key, archive.to_owned());
@@ -223,6 +229,8 @@ impl Visitor for Scan {
 }
 
 /// Counts client requests, and notes when those with the given keys were applied.
+///
+/// The original of a replayed request counts as applied at time zero, because the hub never knew the replay's key.
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) requests: u64,
@@ -238,10 +246,18 @@ impl Visitor for Tally {
         Box::pin(async move {
             let (applied, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
             if let Some(mut command) = logged.entry.command.filter(|_| applied != Some(false)) {
-                self.requests +=
-                    u64::from(client_request((logged.partition, logged.id.index), at, &command).is_some());
+                let request = client_request((logged.partition, logged.id.index), at, &command);
+                self.requests += u64::from(request.is_some());
                 if let Some(time) = key_of(&mut command).and_then(|key| self.keys.get_mut(&key)) {
                     *time = Some(at);
+                }
+                if let (Some(request), Some(id)) =
+                    (request.filter(|_| !self.keys.is_empty()), command.request_mut())
+                {
+                    *id = Some(replay_id(logged.archive, &request.position));
+                    if let Some(time) = key_of(&mut command).and_then(|key| self.keys.get_mut(&key)) {
+                        time.get_or_insert(Timestamp::ZERO);
+                    }
                 }
             }
             Ok(())

@@ -39,6 +39,19 @@ fn a_replay_follows_two_restores_and_accounts_for_everything_else() {
 }
 
 #[test]
+fn a_replay_skips_an_earlier_replay_of_a_request_whose_original_is_back() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
+    run(&server, "--hub orders instance raise first with-key");
+    server.request("POST", "/api/v1/hubs/orders/instances/first/events/without-key");
+    let late = create(&server, "orders");
+    replace(&server, &first);
+    assert_eq!(field(&run(&server, "backup replay orders --yes")["commands"], "outcome"), ["applied"; 2]);
+    create(&server, "orders");
+    replace(&server, &late);
+    assert_eq!(field(&run(&server, "backup replay orders --dry-run")["commands"], "outcome"), ["present"; 2]);
+}
+
+#[test]
 fn a_replay_after_a_take_back_lists_what_the_cluster_accepted_after_it_lost_the_hub() {
     let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     let other = Server::start_with(&scratch.join("other"), FREQUENT);

@@ -22,6 +22,10 @@ pub(super) fn call_once(client: &Client, request: &str, body: &Value, repeated: 
     }
 }
 
+fn warns_of_repeats(receipt: &Value) -> bool {
+    receipt["warnings"].to_string().contains("twice")
+}
+
 impl World {
     pub(super) fn create_hub(&mut self) {
         let mut hub = json!({"name": "orders", "partitions": 2, "one_domain_is_fine": true});
@@ -126,7 +130,7 @@ impl World {
             // A recovery that cannot have lost anything leaves nothing to replay.
             Err(problem)
                 if problem["code"] == "OL-6011"
-                    && self.topology == Topology::SingleCopy
+                    && self.topology != Topology::Standalone
                     && self.history.rolled_back.is_empty() =>
             {
                 return;
@@ -147,12 +151,31 @@ impl World {
             assert!(self.history.all().any(|it| it.writes.contains_key(id)), "{id} was never written");
             let is_confirmed = ["applied", "present"].contains(&text(&command["outcome"]));
             assert!(!is_confirmed || state.contains(id), "the hub lacks a replayed write: {command}");
+            // A start is refused where an event would take effect twice.
+            let is_repeat = before.contains(id) && command["outcome"] == "refused";
+            assert!(!is_repeat || warns_of_repeats(receipt), "a replay has repeated {id}: {receipt}");
             if !before.contains(id) && (is_confirmed || command["outcome"] == "unknown") {
                 let write = Write { sent, acknowledged: state.contains(id).then(Timestamp::now) };
                 self.history.live_mut().writes.insert(id.to_owned(), write);
             }
         }
+        self.check_left_out(receipt, &before);
         self.note(format!("  replayed {:?}, complete: {}", &state - &before, receipt["complete"]));
+    }
+
+    /// The remedies for the discarded branches would repeat no request that the hub had, unless they warn of that.
+    fn check_left_out(&self, receipt: &Value, state: &Ids) {
+        for branch in
+            items(&receipt["left_out"]).iter().filter(|it| text(&it["remedy"]).contains("--archive"))
+        {
+            let request = json!({"archive": branch["archive"], "dry_run": true});
+            let task =
+                self.must("backup replay --archive", &|it| it.task("hubs/orders/backup/replay", &request));
+            let listed = &task["result"]["replay"];
+            let mut pending = items(&listed["commands"]).iter().filter(|it| it["outcome"] == "pending");
+            let is_safe = pending.all(|it| !state.contains(text(&it["id"])));
+            assert!(is_safe || warns_of_repeats(listed), "a replay repeats a write: {listed}");
+        }
     }
 
     /// Neither the status nor the list may count on the lost object, and the next backup must repair the archive.
@@ -178,7 +201,7 @@ impl World {
     pub(super) fn return_rival(&mut self) {
         self.history.may_lack_log = true;
         let rival = self.rival.as_mut().unwrap();
-        // Dead nodes that fail to read the store try again only a minute later.
+        // Dead nodes that fail to read a former location try again only a minute later.
         self.store
             .set_fault_of(&rival.cluster.name, self.fault.filter(|_| rival.kind != RivalKind::DeadMajority));
         rival.cluster.start();
