@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use archive::objects::LogEntry;
 use archive::writer::{needs_run, next_segment};
 use bytes::Bytes;
-use engine::catalog::backup::BackupConfig;
 use engine::catalog::recovery::RecoveryJob;
 use engine::id::LogId;
 use engine::partition::command::{Command, Moment};
@@ -95,6 +94,8 @@ pub struct Remainder {
     pub state: Maintenance,
     /// From `progress.upto + 1` to the entry before the move.
     pub entries: Vec<LogEntry>,
+    /// The time of the move.
+    pub through: Moment,
 }
 
 #[derive(Debug, Default)]
@@ -121,12 +122,18 @@ impl Retained {
     }
 
     /// The remainder of an archive that the entry at `index` leaves, unless that has a gap or a fork.
-    fn remainder_before(&self, index: u64, state: &Maintenance, next: &BackupConfig) -> Option<Remainder> {
+    fn remainder_before(&self, index: u64, header: &EntryHeader, state: &Maintenance) -> Option<Remainder> {
+        let (Some(Operation::Configure(next)), Some(through)) = (header.operation(), header.at) else {
+            return None;
+        };
         let is_move =
             next.generation > state.config.generation && next.is_enabled() && next.url != state.config.url;
         let is_whole = !needs_run(&state.progress, index - self.entries.len() as u64);
-        (is_move && is_whole && state.is_archiving() && !state.is_contested())
-            .then(|| Remainder { state: state.clone(), entries: self.entries.iter().cloned().collect() })
+        (is_move && is_whole && state.is_archiving() && !state.is_contested()).then(|| Remainder {
+            state: state.clone(),
+            entries: self.entries.iter().cloned().collect(),
+            through,
+        })
     }
 
     fn keep_last(&mut self, count: u64) {
@@ -164,9 +171,7 @@ impl Partition {
         let retained = &mut self.retained;
         if self.leader.is_none() {
             retained.remainder = None;
-        } else if let Some(Operation::Configure(next)) = header.operation()
-            && let Some(remainder) = retained.remainder_before(id.index, &state, next)
-        {
+        } else if let Some(remainder) = retained.remainder_before(id.index, &header, &state) {
             retained.remainder = Some(Box::new(remainder));
         }
         retained.has_changed |= header.operation().is_some_and(|operation| state.apply(operation, id.index));

@@ -90,7 +90,7 @@ pub trait Host {
 pub async fn upload_remainder(
     host: &impl Host,
     (archive, partition): (&Archive, u32),
-    Remainder { state, entries }: &Remainder,
+    Remainder { state, entries, through }: &Remainder,
     segment_bytes: usize,
 ) -> Result<(), Error> {
     let (mut progress, mut tail) = (state.progress.clone(), None);
@@ -101,7 +101,14 @@ pub async fn upload_remainder(
         let uploaded = usize::try_from(progress.upto - state.progress.upto).unwrap_or(usize::MAX);
         let next = writer::next_segment(entries.iter().skip(uploaded), segment_bytes);
         if next.is_empty() {
-            return Ok(());
+            let mark = Mark { through: *through, ..Mark::new(&progress, &[]) };
+            let frontier = Some(host.exchange_marks(archive, &mark).await);
+            return writer::put_head(
+                archive,
+                partition,
+                Head { index: mark.upto, through: *through, frontier },
+            )
+            .await;
         }
         let frontier = host.exchange_marks(archive, &Mark::new(&progress, &next)).await;
         let written = writer::append(archive, partition, &progress, tail, (next, Some(frontier))).await?;
