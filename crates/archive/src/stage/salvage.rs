@@ -179,8 +179,12 @@ pub struct LogScan<'a> {
 
 impl<'a> LogScan<'a> {
     /// The entries after `after`, through `last`. 0 and [`LOG_END`] stand for the ends of the archive.
+    ///
+    /// `earlier` are the archives that it [continues](is_continuation), newest first. They supply the state before its
+    /// first snapshot.
     pub async fn open(
         (archive, partition): (&'a Archive, u32),
+        earlier: &[Archive],
         (after, last): (u64, u64),
         file: (&'a Arc<dyn Disk>, &'a Path),
         meter: &'a Meter,
@@ -199,10 +203,41 @@ impl<'a> LogScan<'a> {
         };
         if end == 0 {
             scan.gaps.push("the store holds none of its log".to_owned());
-        } else {
+            return Ok(scan);
+        }
+        if scan.snapshots.first().is_none_or(|it| *it > range.0) {
+            // The first entry carries the leader's digest, which checks that state.
+            let staged = Box::pin(scan.stage_from(earlier, range.0.max(first))).await;
+            scan.table = damage(staged)?.ok().flatten();
+        }
+        if scan.table.is_none() {
             scan.stage().await?;
         }
         Ok(scan)
+    }
+
+    /// The state at `index`, from the newest snapshot in the `earlier` archives and the logs after it.
+    async fn stage_from(&self, earlier: &[Archive], index: u64) -> Result<Option<StagedTable>, Error> {
+        let IntactEntries { archive, partition, meter, .. } = self.entries;
+        let mut logs = vec![(archive, index)];
+        for archive in earlier {
+            let (_, end) = extent(archive, partition).await?;
+            let Some(snapshot) = snapshots(archive, partition).await?.pop() else {
+                logs.push((archive, end));
+                continue;
+            };
+            let source = Source::open(archive, partition, CutPoint { snapshot, index: end }, meter).await?;
+            let mut table = source.stage(self.file.0, self.file.1).await?;
+            for (archive, end) in logs.into_iter().rev() {
+                let mut entries =
+                    Entries::open(archive, partition, (table.applied().index, end), meter).await?;
+                while let Some((id, entry)) = entries.next_entry().await? {
+                    table.replay(id, entry.as_ref())?;
+                }
+            }
+            return Ok(Some(table));
+        }
+        Ok(None)
     }
 
     async fn stage(&mut self) -> Result<(), Error> {

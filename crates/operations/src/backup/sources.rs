@@ -12,6 +12,7 @@ use platform::Disk;
 use procedures::OperationError;
 
 use super::BackupService;
+use super::history::HubHistory;
 
 const SCRATCH_PREFIX: &str = "scratch-";
 
@@ -106,7 +107,19 @@ impl BackupService {
             found => return Ok(found?),
         };
         let time = selector.at.map_or_else(String::new, |at| format!(" to {}", show_time(at)));
-        Err(Error::NoRestorePoint(format!("cannot restore {:?}{time}: {why}", selector.hub)).into())
+        let advice = Box::pin(self.former_advice(selector, &history)).await.unwrap_or_default();
+        Err(Error::NoRestorePoint(format!("cannot restore {:?}{time}: {why}{advice}", selector.hub)).into())
+    }
+
+    /// Names the locations that the hub has left, if the selector's time precedes its newest archive.
+    async fn former_advice(&self, selector: &Selector, history: &HubHistory) -> Option<String> {
+        let started = Timestamp::from(history.archives().first()?.1.started);
+        selector.at.filter(|at| *at < started && selector.archive.is_none())?;
+        let view =
+            self.stores.hubs_with_locations().await.ok()?.into_iter().find(|it| it.name == selector.hub)?;
+        let others = view.former_locations.iter().rev().filter(|it| **it != history.url);
+        let options = Vec::from_iter(others.map(|it| format!("--from {}", api::shell_word(it))));
+        (!options.is_empty()).then(|| format!(". For times before a move, pass {}", options.join(" or ")))
     }
 
     /// A new scratch file name.

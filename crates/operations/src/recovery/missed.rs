@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::{Omission, shell_word};
-use archive::history::{Cause, Histories, History, LOCATIONS_MAX, Record};
+use archive::history::{Cause, Histories, History, LOCATIONS_MAX, Record, incarnation};
 use archive::objects::CatalogSnapshot;
 use archive::{Bucket, Timeline, show_time};
 use engine::catalog::backup::Backups;
@@ -99,7 +99,9 @@ impl Search {
 /// The location of a missed record.
 struct Place<'a> {
     url: &'a str,
-    /// A replay from another location than the hub's own needs a restore point to start from.
+    /// Whether a replay finds it by itself: the hub is backed up there, or has moved there.
+    is_joined: bool,
+    /// A replay from any other location needs a restore point to start from.
     replay_since: Option<Timestamp>,
 }
 
@@ -170,8 +172,12 @@ impl Recovered {
             let is_known = moved_after.is_some()
                 || self.known(&history.hub).is_some_and(|it| history.founding(it).is_some());
             let Some(last) = records.last().filter(|it| is_known || !it.cause().is_end()) else { continue };
-            let mut place = Place { url, replay_since: None };
-            if self.kept(&history.hub).is_some() && self.is_elsewhere(&history.hub, url) {
+            let has_moved = |hub: &HubView| {
+                moved_after.is_some() && history.records.iter().any(|it| it.incarnation == incarnation(hub))
+            };
+            let is_joined = self.local(&history.hub).is_none_or(|it| it.backup.url == url || has_moved(it));
+            let mut place = Place { url, is_joined, replay_since: None };
+            if self.kept(&history.hub).is_some() && !is_joined {
                 place.replay_since = first_restore_point(&bucket, &last.archive).await?;
             }
             found.extend(self.of_record(&place, history, last, &cluster));
@@ -225,10 +231,6 @@ impl Recovered {
 
     fn local(&self, name: &str) -> Option<&HubView> {
         self.hubs.iter().find(|it| it.name == name)
-    }
-
-    fn is_elsewhere(&self, name: &str, url: &str) -> bool {
-        self.local(name).is_some_and(|it| it.backup.url != url)
     }
 
     /// The recovery whose data the operator has kept.
@@ -321,7 +323,7 @@ impl Recovered {
                     );
                     omission(problem, format!("outlast backup replay {hub} {source} --since {since}"))
                 }
-                (Some(_), None) if !self.is_elsewhere(name, url) => omission(
+                (Some(_), None) if place.is_joined => omission(
                     problem,
                     format!("outlast backup replay {hub} --archive {}", shell_word(archive)),
                 ),

@@ -48,7 +48,8 @@ impl ObjectStores {
             };
             Some(format!(
                 "{url} has not recorded yet that the hub has left it: {why}. The cluster keeps trying. Until \
-                 `outlast backup list {hub} --from {}` shows `detached`, a takeover from there is not stopped",
+                 `outlast backup list {hub} --from {}` shows `detached`, a takeover from there is not stopped. It \
+                 may also lack the last writes, which a replay then cannot resubmit",
                 shell_word(url)
             ))
         })

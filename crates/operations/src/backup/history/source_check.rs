@@ -52,7 +52,8 @@ fn continuation(hub: &str, head: &Record, later: Option<&Sighting>) -> Option<St
     let restore = format!("`outlast hub restore {hub} {source} --replace`");
     if !head.moved_to.is_empty() {
         return Some(format!(
-            "its backup has moved to {url}, and this restore lacks the writes since then. To get them, run {restore}"
+            "its backup has moved to {url}, and this restore lacks the writes since then. To restore that \
+             state instead, run {restore}"
         ));
     }
     later.map(|it| {

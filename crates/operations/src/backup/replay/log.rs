@@ -315,11 +315,12 @@ impl HubLog<'_> {
             coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
             let caveats = Caveats::load(&archive).await?;
             coverage.caveats.push(caveats.clone());
-            let follows_gap = self.moves.arrivals.contains_key(&span.archive)
-                && !Box::pin(self.is_seamless(&span.archive)).await;
+            let earlier = Box::pin(self.predecessors(&span.archive)).await?;
+            let follows_gap = self.moves.arrivals.contains_key(&span.archive) && earlier.is_empty();
             let times = |at| self.ancestry.restore_times(&span.archive, at);
             let reader = SpanReader {
                 archive: archive.clone(),
+                earlier,
                 span: span.clone(),
                 restarts: caveats.restarts.clone(),
                 is_handed_over: self.is_handed_over(&span.archive),
@@ -355,20 +356,38 @@ impl HubLog<'_> {
         Ok((visitor, coverage))
     }
 
-    /// Whether the store shows that no entry is missing between an archive and the one from which the backup has moved.
-    async fn is_seamless(&self, arrival: &str) -> bool {
+    /// The archive from which the backup has moved to `arrival`, if the stores show that no entry is missing between them.
+    async fn predecessor(&self, arrival: &str) -> Option<Archive> {
         let check = async {
             let (earlier, _) = self.open(self.moves.arrivals.get(arrival)?).await.ok()?.ok()?;
             let (later, _) = self.open(arrival).await.ok()?.ok()?;
-            is_continuation(&earlier, &later).await.ok()
+            is_continuation(&earlier, &later).await.ok()?.then_some(earlier)
         };
-        tokio::time::timeout(CONTINUATION_WAIT, Box::pin(check)).await == Ok(Some(true))
+        tokio::time::timeout(CONTINUATION_WAIT, Box::pin(check)).await.ok()?
+    }
+
+    /// The [predecessors](Self::predecessor) of an archive, newest first, as far as one that has a restore point.
+    async fn predecessors(&self, archive: &str) -> Result<Vec<Archive>, Error> {
+        let mut found = Vec::<Archive>::new();
+        while let Some(earlier) = self.predecessor(found.last().map_or(archive, |it| &it.id)).await {
+            let is_restorable = cut(&earlier, None).await?.is_some();
+            found.push(earlier);
+            if is_restorable {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    /// The archive that a move has started after this one.
+    pub(super) fn successor(&self, archive: &str) -> Option<&String> {
+        self.moves.arrivals.iter().find(|(_, left)| *left == archive).map(|(arrival, _)| arrival)
     }
 
     /// Whether a move has ended an archive, and the next one begins where it ends.
     async fn is_continued(&self, archive: &str) -> bool {
-        match self.moves.arrivals.iter().find(|(_, left)| *left == archive) {
-            Some((arrival, _)) => self.is_seamless(arrival).await,
+        match self.successor(archive) {
+            Some(arrival) => self.predecessor(arrival).await.is_some(),
             None => false,
         }
     }
@@ -433,6 +452,8 @@ impl HubLog<'_> {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct SpanReader {
     archive: Archive,
+    /// The archives that it continues, newest first.
+    earlier: Vec<Archive>,
     span: Span,
     restarts: Vec<Restart>,
     /// Another cluster wrote it. If that ran release 0.1.0, an older disk shows only as a change of term.
@@ -473,7 +494,8 @@ impl SpanReader {
         for partition in (0..archive.partitions).filter(|it| span.after.of(*it) < span.through.of(*it)) {
             let range = (span.after.of(partition), span.through.of(partition));
             let file = (&scratch.disk, scratch.path.as_path());
-            let mut scan = LogScan::open((archive, partition), range, file, &self.meter).await?;
+            let mut scan =
+                LogScan::open((archive, partition), &self.earlier, range, file, &self.meter).await?;
             let mut is_at_end = range.1 == LOG_END;
             let mut lacks_thaw = self.expects_thaw && range.0 == 0;
             let mut previous = match scan.table.as_mut().filter(|_| range.0 > 0) {

@@ -107,7 +107,7 @@ impl BackupService {
             } else {
                 Box::pin(self.add_takeovers(&request, &window, coverage.restarted, &mut receipt)).await?;
             }
-            if options.failover.is_none() && selector.archive.is_none() {
+            if options.failover.is_none() {
                 receipt.left_out = Box::pin(left_out(&request, &log, &window)).await?;
             }
             if !options.dry_run {
@@ -217,7 +217,10 @@ impl BackupService {
         self.stores.archive_of(target)?;
         let keys: BTreeMap<_, _> =
             found.iter().filter(|it| it.is_pending()).map(|it| (it.key, None)).collect();
-        let (recent, began) = own.kept_since(since).await?;
+        // Only the state before a request shows that it was a retry, whose original may be this much older.
+        let has_retries = found.iter().any(|it| it.is_pending() && !it.is_verified);
+        let margin = Duration::from_secs(if has_retries { REQUEST_WINDOW_SECONDS } else { 0 });
+        let (recent, began) = own.kept_since(since.minus(margin)).await?;
         let branches = found.iter().filter(|it| it.is_pending()).map(|it| it.archive.as_str()).collect();
         let spans = own.ancestry.since_branching(&own.current, &recent, &branches);
         let (Tally { keys, .. }, mut coverage) = own.read(&spans, None, Tally { keys, requests: 0 }).await?;
@@ -230,7 +233,8 @@ impl BackupService {
                 None => ReplayOutcome::Pending,
             };
         }
-        let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
+        let late =
+            began.filter(|at| *at > since).map(|at| format!("the hub's backup began at {}", show_time(at)));
         let gap = coverage.unknown.pop().map(|it| it.problem).or(late).filter(|_| since <= remembered);
         gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it)))
     }
@@ -325,7 +329,13 @@ async fn left_out(
 ) -> Result<Vec<DiscardedBranch>, OperationError> {
     let (covered, mut branches) = ([window, &log.ancestry.leading_to(&log.current)].concat(), Vec::new());
     let first = log.ancestry.first_affected(&window[0].archive, &log.current);
-    for span in log.ancestry.beyond(first, &covered) {
+    let mut spans = log.ancestry.beyond(first, &covered);
+    // Of one archive, only the rest of its branch is of interest.
+    if let Some(archive) = &request.selector.archive {
+        let moved = Vec::from_iter(std::iter::successors(log.successor(archive), |it| log.successor(it)));
+        spans.retain(|it| moved.contains(&&it.archive));
+    }
+    for span in spans {
         let (tally, coverage) = log.read(std::slice::from_ref(&span), None, Tally::default()).await?;
         let requests = coverage.unknown.is_empty().then_some(tally.requests);
         let (hub, archive) = (&request.selector.hub, api::shell_word(&span.archive));

@@ -26,8 +26,8 @@ impl Moves {
     pub(super) fn describe_end(&self, archive: &str) -> Option<String> {
         let to = self.departures.get(archive)?;
         Some(match self.unread.get(to) {
-            Some(why) => format!("the backup then moved to {to}, which cannot be read: {why}"),
-            None => format!("the backup then moved to {to}, which lacks them too"),
+            Some(why) => format!("the hub continued in {to}, which cannot be read: {why}"),
+            None => format!("the hub continued in {to}, which lacks them too"),
         })
     }
 

@@ -53,6 +53,8 @@ pub(super) struct Found {
     pub(super) at: Timestamp,
     pub(super) id: InstanceId,
     pub(super) key: Key,
+    /// Whether it is known to have taken effect.
+    pub(super) is_verified: bool,
     /// Where the spool has it, with its large values in place.
     pub(super) spooled: (u64, usize),
     pub(super) listed: ReplayedCommand,
@@ -167,7 +169,15 @@ impl Scan {
             self.started.insert(text.clone());
         }
         let listed = ReplayedCommand { position, at: time, kind, id: text, name, outcome, error };
-        self.found.push(Found { archive: archive.to_owned(), at, id, key, spooled, listed });
+        self.found.push(Found {
+            archive: archive.to_owned(),
+            at,
+            id,
+            key,
+            is_verified: applied.is_some(),
+            spooled,
+            listed,
+        });
         Ok(())
     }
 
@@ -286,7 +296,7 @@ pub(in crate::backup) async fn for_each_applied(
     visit: &mut dyn FnMut(Applied) -> Result<bool, OperationError>,
 ) -> Result<(), OperationError> {
     let file = (&scratch.disk, scratch.path.as_path());
-    let mut scan = LogScan::open((archive, partition), (start.index, last), file, meter).await?;
+    let mut scan = LogScan::open((archive, partition), &[], (start.index, last), file, meter).await?;
     while let Some((id, entry)) = scan.next_entry().await? {
         if scan.apply(id, &entry)? != Some(false)
             && let Some(command) = entry.command

@@ -141,10 +141,37 @@ fn a_move_uploads_the_last_requests_to_the_former_location() {
 
     run(&server, &format!("hub restore orders --from {here} --as left --no-preview --yes"));
     assert_eq!(instances(&server, "left"), ["before", "first"]);
+    refused(
+        &server,
+        &format!("hub restore orders --at {first} --replace --yes"),
+        &format!("pass --from {here}"),
+    );
     run(&server, &format!("hub restore orders --from {here} --at {first} --replace --no-preview --yes"));
     run(&server, "hub thaw orders --yes");
     assert_eq!(run(&server, "backup replay orders --yes")["complete"], true);
     assert_eq!(instances(&server, "orders"), ["after", "before", "first"]);
+}
+
+#[test]
+fn the_former_location_has_the_state_for_requests_before_the_first_snapshot() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let (server, here) = (start_on(&bucket, &scratch, "data", FREQUENT), file_url(&scratch.join("here")));
+    let first = back_up(&server, 1, &here);
+    bucket.deny("data", &["put", "/pages/"]);
+    run(&server, "backup enable orders --to s3://bucket");
+    refused(&server, "--hub orders instance start unhandled --id first", "exists");
+    run(&server, "--hub orders instance terminate first --yes");
+    run(&server, "--hub orders instance purge first --yes");
+    start(&server, "orders", "early");
+    bucket.deny("data", &[]);
+    server.poll_json(&words("backup create orders"), |it| it["at"].is_string());
+
+    let undo = run(&server, &format!("--hub orders instance restore --purged-since {first} --yes"));
+    assert_eq!(instances(&server, "orders"), ["early", "first"], "{undo}");
+    run(&server, &format!("hub restore orders --from {here} --at {first} --replace --no-preview --yes"));
+    run(&server, "hub thaw orders --yes");
+    let receipt = run(&server, "backup replay orders --dry-run");
+    assert_eq!((field(&receipt["commands"], "id"), &receipt["warnings"]), (vec!["early".into()], &json!([])));
 }
 
 #[test]
@@ -161,7 +188,7 @@ fn a_replay_is_incomplete_if_the_former_location_has_refused_the_last_requests()
 
     run(&server, &format!("hub restore orders --from s3://bucket --at {first} --replace --no-preview --yes"));
     run(&server, "hub thaw orders --yes");
-    assert!(incomplete(&server)["unknown"].to_string().contains(&format!("moved to {away}")));
+    assert!(incomplete(&server)["unknown"].to_string().contains(&format!("continued in {away}")));
     assert_eq!(instances(&server, "orders"), ["after", "first"]);
 }
 

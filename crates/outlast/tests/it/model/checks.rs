@@ -133,7 +133,7 @@ impl World {
                 (self.history.of(text(&archive["archive"])), items(&archive["ranges"]).last());
             let lacking = &branch.erased & &branch.acknowledged_by(time(&last.unwrap()["to"]));
             assert!(
-                lacking.is_subset(&reported_as_erased(branch, archive)),
+                lacking.is_subset(&within_restarts(branch, &branch.erased, archive)),
                 "the list hides the loss of {lacking:?}: {list}"
             );
         }
@@ -209,21 +209,21 @@ impl World {
             branch.archive,
             "{what} resolves to the wrong archive"
         );
-        let reported = &reported_as_erased(branch, point) & &branch.acknowledged_by(complete);
+        // A disk copy may have continued the archive of a hub that was replaced before it could upload its last writes.
+        let mut exposed = branch.erased.clone();
+        if branch.is_disturbed && branch.archive != self.history.live().archive {
+            exposed.extend(&branch.acknowledged() - &branch.acknowledged_by(branch.backed_up));
+        }
+        let reported = &within_restarts(branch, &exposed, point) & &branch.acknowledged_by(complete);
         branch.assert_state(&what, &(state | &reported), complete, end);
     }
 }
 
-/// The erased writes that fall into an unverified restart of a restore point or a listed archive.
-fn reported_as_erased(branch: &Branch, report: &Value) -> Ids {
+/// Those of the writes that fall into an unverified restart of a restore point or a listed archive.
+fn within_restarts(branch: &Branch, ids: &Ids, report: &Value) -> Ids {
     let restarts = report["unverified_restarts"].as_array().cloned().unwrap_or_default();
     let is_reported = |at| restarts.iter().any(|it| (time(&it["from"])..=time(&it["to"])).contains(&at));
-    branch
-        .erased
-        .iter()
-        .filter(|id| branch.writes[*id].acknowledged.is_some_and(is_reported))
-        .cloned()
-        .collect()
+    ids.iter().filter(|id| branch.writes[*id].acknowledged.is_some_and(is_reported)).cloned().collect()
 }
 
 /// The instances of the restore point that `diff` compares with the live hub.
