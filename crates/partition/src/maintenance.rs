@@ -87,14 +87,14 @@ pub struct Signals {
     pub barrier: u64,
 }
 
-/// What an archive lacked when the backup moved to another location. Only the leader has it, and only in memory.
+/// What an archive lacked when the backup was moved or disabled. Only the leader has it, and only in memory.
 #[derive(Debug)]
 pub struct Remainder {
-    /// The state before the move.
+    /// The state before that change.
     pub state: Maintenance,
-    /// From `progress.upto + 1` to the entry before the move.
+    /// From `progress.upto + 1` to the entry before the change.
     pub entries: Vec<LogEntry>,
-    /// The time of the move.
+    /// The time of the change.
     pub through: Moment,
 }
 
@@ -126,10 +126,9 @@ impl Retained {
         let (Some(Operation::Configure(next)), Some(through)) = (header.operation(), header.at) else {
             return None;
         };
-        let is_move =
-            next.generation > state.config.generation && next.is_enabled() && next.url != state.config.url;
+        let is_left = next.generation > state.config.generation && next.url != state.config.url;
         let is_whole = !needs_run(&state.progress, index - self.entries.len() as u64);
-        (is_move && is_whole && state.is_archiving() && !state.is_contested()).then(|| Remainder {
+        (is_left && is_whole && state.is_archiving() && !state.is_contested()).then(|| Remainder {
             state: state.clone(),
             entries: self.entries.iter().cloned().collect(),
             through,
@@ -205,10 +204,11 @@ impl Partition {
 
     /// The `from_index` of messages and acknowledgements that leave now.
     ///
-    /// It is 0 without backup: every cut contains the entry that enabled backup, and so everything sent before it.
+    /// It is 0 before the first backup: every cut contains the entry that enabled it, and so everything sent earlier. It
+    /// is not 0 after backup is disabled, because another partition may still archive what it receives.
     pub fn dependency_index(&self) -> u64 {
-        let is_enabled = self.retained.state.as_ref().is_some_and(|state| state.config.is_enabled());
-        if is_enabled { self.retained.last_command } else { 0 }
+        let is_configured = self.retained.state.as_ref().is_some_and(|state| state.config.generation > 0);
+        if is_configured { self.retained.last_command } else { 0 }
     }
 
     pub(super) fn has_committed_freeze(&self) -> bool {
@@ -336,7 +336,7 @@ impl Partition {
         next_segment(&self.retained.entries, bytes_max)
     }
 
-    /// The remainder of the archive that the last move has left.
+    /// The remainder of the archive that the partition has left last.
     pub fn take_remainder(&mut self) -> Option<Box<Remainder>> {
         self.retained.remainder.take()
     }

@@ -84,7 +84,7 @@ pub trait Host {
     fn count(&self, bytes: u64, gaps: u64);
 }
 
-/// Completes an archive that a move has left, so that its log ends where the next archive's begins.
+/// Completes an archive that the partition has left. After a move, its log ends where the next archive's begins.
 ///
 /// It records no progress, so no later leader continues it.
 pub async fn upload_remainder(

@@ -92,7 +92,7 @@ impl Leader {
         }
     }
 
-    /// Uploads what a move has left of the archive of `generation`. If that fails, a replay reports the gap.
+    /// Uploads the remainder of the archive of `generation`, if any. If that fails, a replay reports the gap.
     async fn finish_archive(self, generation: u64, check: Option<DiskCheck>) {
         let upload = async {
             let remainder = self.hub.visit(self.partition, Partition::take_remainder).await?;
@@ -117,12 +117,7 @@ impl Leader {
             Err(_) => format!("no response within {REMAINDER_KEEP:?}"),
         };
         let (hub, partition) = (self.hub.name(), self.partition.0);
-        tracing::info!(
-            hub,
-            partition,
-            why,
-            "the former backup location lacks the last entries before the move"
-        );
+        tracing::info!(hub, partition, why, "the former backup location lacks its last entries");
     }
 
     async fn local_status(&self) -> Result<MaintenanceStatus, Unavailable> {

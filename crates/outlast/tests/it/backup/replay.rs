@@ -153,6 +153,21 @@ fn a_move_uploads_the_last_requests_to_the_former_location() {
 }
 
 #[test]
+fn a_disabled_backup_is_restorable_until_its_end() {
+    let scratch = Scratch::new();
+    let (server, url) = (Server::start_with(&scratch.join("data"), SELDOM), file_url(&scratch.join("store")));
+    back_up(&server, 2, &url);
+    start(&server, "orders", "last");
+    let at = jiff::Timestamp::now();
+    run(&server, "backup disable orders --yes");
+    server.poll_json(&words(&format!("backup list orders --from {url}")), |it| {
+        it["archives"][0]["ranges"][0]["to"].as_str().and_then(|to| to.parse().ok()) >= Some(at)
+    });
+    run(&server, &format!("hub restore orders --from {url} --at {at} --as copy --no-preview --yes"));
+    assert_eq!(instances(&server, "copy"), ["first", "last"]);
+}
+
+#[test]
 fn the_former_location_has_the_state_for_requests_before_the_first_snapshot() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let (server, here) = (start_on(&bucket, &scratch, "data", FREQUENT), file_url(&scratch.join("here")));
