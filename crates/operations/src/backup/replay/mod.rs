@@ -35,6 +35,8 @@ pub(super) use self::scan::{client_request, for_each_applied};
 use self::submit::{Spool, submit_pending};
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
 
+const UNSEEN_REPEATS: &str = "a request that its client retried or another cluster replayed over ten minutes ago would take effect twice";
+
 /// An authorized request to replay.
 #[derive(Debug, Clone)]
 pub struct Replay {
@@ -93,10 +95,7 @@ impl BackupService {
             {
                 let names = (&*target.name, &*receipt.archive);
                 Box::pin(self.refuse_submitted(names, self.keys_remembered_since(), &mut found)).await?;
-                receipt.warnings.push(format!(
-                    "a request that its client retried or another cluster replayed over ten minutes ago would take effect \
-                     twice: {why}"
-                ));
+                receipt.warnings.push(format!("{UNSEEN_REPEATS}: {why}"));
             }
             let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();
             if repeats > 0 {
