@@ -7,17 +7,14 @@ use api::Omission;
 use archive::history::{Cause, Histories, Record};
 use archive::restarts::Restart;
 use archive::stage::Meter;
-use archive::stage::salvage::{LOG_END, LogScan, is_continuation, kept_through};
+use archive::stage::salvage::{LogScan, is_continuation, kept_through};
 use archive::{Archive, Error, Timeline, link, show_time};
 use engine::catalog::HubView;
 use engine::catalog::backup::{Origin, RestoreJob, RestoreStage};
 use engine::catalog::recovery::RecoveryJob;
 use engine::id::LogId;
-use engine::partition::command::{Command, Entry};
-use engine::partition::maintenance::{
-    Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED, Maintain, Operation, maintenance,
-};
-use engine::partition::view;
+use engine::partition::command::Entry;
+use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED};
 use engine::recovery::Loss;
 use engine::time::Timestamp;
 use futures_util::future::LocalBoxFuture;
@@ -25,6 +22,7 @@ use procedures::OperationError;
 
 use super::ancestry::{Ancestry, Bound, Span, founding_records};
 use super::moves::Moves;
+use super::span_reader::{Ends, SpanReader};
 use crate::backup::caveats::Caveats;
 use crate::backup::{BackupService, LOCATION_WAIT, manage};
 
@@ -446,103 +444,5 @@ impl HubLog<'_> {
             }
         });
         Omission { problem, remedy }
-    }
-}
-
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
-struct SpanReader {
-    archive: Archive,
-    /// The archives that it continues, newest first.
-    earlier: Vec<Archive>,
-    span: Span,
-    restarts: Vec<Restart>,
-    /// Another cluster wrote it. If that ran release 0.1.0, an older disk shows only as a change of term.
-    is_handed_over: bool,
-    until: Option<Timestamp>,
-    /// The time of the restore point at which the span begins.
-    start: Option<Timestamp>,
-    /// The time through which requests are wanted, which may be long after the last entry.
-    end: Option<Timestamp>,
-    /// Only a log that starts before the first thaw is known to hold every request.
-    expects_thaw: bool,
-    scratch: crate::backup::Scratch,
-    meter: Arc<Meter>,
-}
-
-#[derive(Default)]
-struct Ends {
-    gaps: Vec<String>,
-    /// The freeze reasons of each partition that was read to the end of its log.
-    freezes: Vec<Vec<String>>,
-    /// For each partition that may have continued on an older disk before it was superseded, a time before that.
-    before_restart: Vec<Timestamp>,
-}
-
-impl SpanReader {
-    /// The start of the first recorded restart in a period.
-    fn recorded_restart(&self, after: Timestamp, before: Timestamp) -> Option<Timestamp> {
-        let before = self.until.map_or(before, |until| until.min(before));
-        self.restarts.iter().find(|it| after < it.to && it.from < before).map(|it| it.from)
-    }
-
-    async fn read(&self, visitor: &mut dyn Visitor) -> Result<Ends, OperationError> {
-        let (Self { archive, span, scratch, .. }, mut ends) = (self, Ends::default());
-        // Two restore points without an entry between them.
-        if let Some((start, end)) = self.start.zip(self.end).filter(|_| span.after == span.through) {
-            ends.before_restart.extend(self.recorded_restart(start, end));
-        }
-        for partition in (0..archive.partitions).filter(|it| span.after.of(*it) < span.through.of(*it)) {
-            let range = (span.after.of(partition), span.through.of(partition));
-            let file = (&scratch.disk, scratch.path.as_path());
-            let mut scan =
-                LogScan::open((archive, partition), &self.earlier, range, file, &self.meter).await?;
-            let mut is_at_end = range.1 == LOG_END;
-            let mut lacks_thaw = self.expects_thaw && range.0 == 0;
-            let mut previous = match scan.table.as_mut().filter(|_| range.0 > 0) {
-                Some(table) => Some((table.applied().term, table.view(view::meta)?.at)),
-                None => None,
-            };
-            let start = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?;
-            let is_superseded = start.is_some_and(|it| it.freezes.iter().any(|it| it == FROZEN_SUPERSEDED));
-            let mut is_watching = !(is_superseded && range.0 > 0);
-            let watches_terms = self.is_handed_over && is_at_end;
-            while let Some((id, entry)) = scan.next_entry().await? {
-                let before = previous.replace((id.term, entry.at.into()));
-                let recorded = self.recorded_restart(before.unwrap_or_default().1, entry.at.into());
-                let elected = before.filter(|it| watches_terms && it.0 != id.term).map(|it| it.1);
-                if let Some(at) = recorded.or(elected).filter(|_| is_watching) {
-                    ends.before_restart.push(at);
-                    is_watching = false;
-                }
-                is_watching &= !matches!(
-                    &entry.command,
-                    Some(Command::Maintain(Maintain { operation: Some(Operation::Freeze(it)), .. })) if it == FROZEN_SUPERSEDED
-                );
-                if let Some(Command::Maintain(Maintain {
-                    operation: Some(Operation::Thaw(reason)), ..
-                })) = &entry.command
-                {
-                    lacks_thaw &= reason != FROZEN_RESTORED;
-                }
-                if self.until.is_some_and(|until| Timestamp::from(entry.at) > until) {
-                    is_at_end = false;
-                    break;
-                }
-                visitor.visit(Logged { archive: &archive.id, partition, id, entry }, &mut scan).await?;
-            }
-            if let Some(end) = self.end.filter(|_| is_watching) {
-                ends.before_restart.extend(self.recorded_restart(previous.unwrap_or_default().1, end));
-            }
-            let state =
-                scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?.unwrap_or_default();
-            if lacks_thaw && scan.gaps.is_empty() && !state.freezes.iter().any(|it| it == FROZEN_RESTORED) {
-                scan.gaps.push("its hub may have accepted requests before the archive began".to_owned());
-            }
-            ends.gaps.extend(
-                scan.gaps.iter().map(|gap| format!("archive {}, partition {partition}: {gap}", archive.id)),
-            );
-            ends.freezes.extend(is_at_end.then_some(state.freezes));
-        }
-        Ok(ends)
     }
 }
