@@ -115,7 +115,8 @@ pub async fn committed_end(archive: &Archive, partition: u32) -> Result<u64, Err
     Ok(last.ok().flatten().map_or(head, |it| it.index.max(head)))
 }
 
-/// How far a recovered log is the archived one. It was committed through `commit`, and its tail ended at `last`.
+/// How far a recovered log is certainly, and possibly, the archived one. It was committed through `commit`, and its
+/// tail ended at `last`.
 ///
 /// The result lies beyond the archive's end if the tail does, because that part may have been acknowledged too.
 pub async fn kept_through(
@@ -123,12 +124,12 @@ pub async fn kept_through(
     partition: u32,
     commit: u64,
     last: Position,
-) -> Result<u64, Error> {
+) -> Result<(u64, u64), Error> {
     let (meter, mut kept) = (Meter::default(), commit);
     let mut entries = IntactEntries::new(archive, partition, (commit, last.index), &meter);
     while let Some((id, _)) = entries.next().await? {
         if id.term > last.term {
-            return Ok(kept);
+            return Ok((kept, id.index - 1));
         }
         // Logs that share an entry share all earlier ones.
         if id.term == last.term {
@@ -137,7 +138,7 @@ pub async fn kept_through(
     }
     // Without a later term in the archive, the leader of the last term had all of its entries.
     let is_prefix = committed_end(archive, partition).await? <= entries.range.0;
-    Ok(if is_prefix { last.index } else { kept })
+    Ok((if is_prefix { last.index } else { kept }, last.index))
 }
 
 /// The first and the last index of a partition's archived log, as far as its segments show them.
@@ -207,8 +208,13 @@ impl<'a> LogScan<'a> {
         }
         if scan.snapshots.first().is_none_or(|it| *it > range.0) {
             // The first entry carries the leader's digest, which checks that state.
-            let staged = Box::pin(scan.stage_from(earlier, range.0.max(first))).await;
-            scan.table = damage(staged)?.ok().flatten();
+            match damage(Box::pin(scan.stage_from(earlier, range.0.max(first))).await)? {
+                Ok(table) => scan.table = table,
+                Err(Error::Inconsistent(why)) => {
+                    scan.gaps.push(format!("it does not continue the archive before the move: {why}"));
+                }
+                Err(_) => {}
+            }
         }
         if scan.table.is_none() {
             scan.stage().await?;

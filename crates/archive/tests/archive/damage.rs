@@ -141,8 +141,11 @@ fn a_recovered_tail_counts_as_far_as_the_archive_shares_it_or_ends() {
     let end = leader.work(3).upload().state().0;
     let kept =
         |term, index| wait(kept_through(&leader.archive, 0, commit, Position { term, index })).unwrap();
-    assert_eq!([kept(1, middle), kept(1, end + 2), kept(2, end + 2)], [middle, end + 2, end + 2]);
-    assert_eq!(kept(0, end), commit, "a later leader has replaced the tail");
+    assert_eq!(
+        [kept(1, middle), kept(1, end + 2), kept(2, end + 2)],
+        [middle, end + 2, end + 2].map(|it| (it, it))
+    );
+    assert_eq!(kept(0, end), (commit, commit), "a later leader has replaced the tail");
     store.objects().remove(&segment_path(0, commit + 1));
-    assert_eq!(kept(1, end), commit);
+    assert_eq!(kept(1, end), (commit, end));
 }

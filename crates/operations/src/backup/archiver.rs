@@ -38,6 +38,8 @@ const LINKED_INTERVAL: Duration = Duration::from_secs(1);
 const REMAINDER_WAIT: Duration = Duration::from_secs(3);
 /// How long a leader holds the remainder for that store.
 const REMAINDER_KEEP: Duration = Duration::from_secs(60);
+/// The cluster version from which messages name their dependency after backup is disabled. A remainder needs that.
+const DEPENDENCIES_KEPT_SINCE: u32 = 6;
 const CLOCK_POLL: Duration = Duration::from_secs(1);
 const CHECKPOINT_POLL: Duration = Duration::from_millis(50);
 
@@ -104,7 +106,12 @@ impl Leader {
                 return Ok::<_, OperationError>(());
             };
             let archive = self.archive(&remainder.state.config)?;
-            let status = MaintenanceStatus { state: remainder.state.clone(), ..self.local_status().await? };
+            let current = self.local_status().await?;
+            if !current.state.config.is_enabled() && archive.bucket.cluster_version < DEPENDENCIES_KEPT_SINCE
+            {
+                return Ok(());
+            }
+            let status = MaintenanceStatus { state: remainder.state.clone(), ..current };
             DiskCheck::run(&self.service.node, (self.hub.id(), self.partition), (&archive, &status), check)
                 .await?;
             self.clock().copy(&archive, &status).await?;

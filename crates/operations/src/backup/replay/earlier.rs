@@ -1,7 +1,6 @@
 //! Finds in the audit log which requests an earlier replay has submitted. That keeps a replay from applying a request
 //! twice when the receiving hub's backup cannot show it.
 
-use api::ReplayOutcome;
 use archive::show_time;
 use engine::catalog::{AdminOp, AuditEventView, Outcome};
 use engine::time::Timestamp;
@@ -60,14 +59,9 @@ impl BackupService {
 }
 
 fn refuse_included(replay: &AuditEventView, archive: &str, found: &mut [Found]) {
-    for Found { listed, .. } in found.iter_mut().filter(|it| it.is_pending() && it.at < replay.at) {
-        if may_include(&replay.detail, absolute(archive, &listed.position)) {
-            listed.outcome = ReplayOutcome::Refused;
-            listed.error = Some(format!(
-                "the replay at {} may have applied it; if the hub lacks it, add --again --position {}",
-                show_time(replay.at),
-                listed.position
-            ));
+    for command in found.iter_mut().filter(|it| it.is_pending() && it.at < replay.at) {
+        if may_include(&replay.detail, absolute(archive, &command.listed.position)) {
+            command.refuse(&format!("the replay at {} may have applied it", show_time(replay.at)));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Reads spans of a hub's archives, and reports the parts that the store does not hold.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,6 +91,15 @@ pub(in crate::backup) struct HubLog<'a> {
     moves: Moves,
     /// The archives that a recovery has closed.
     recovered: Vec<String>,
+    /// The archived entries that a recovery in the hub's past may or may not have kept.
+    pub(super) uncertain: Vec<Uncertain>,
+}
+
+/// Entries of one partition in an archive.
+pub(super) struct Uncertain {
+    pub(super) archive: String,
+    pub(super) partition: u32,
+    pub(super) indexes: RangeInclusive<u64>,
 }
 
 impl BackupService {
@@ -144,10 +154,8 @@ impl BackupService {
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
         let connection = Box::pin(self.connect_source(name, (&ancestry, &moves), &current, &hubs)).await;
         let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
-        for record in &mut ancestry.0 {
-            let url = moves.locations.get(&record.parent).unwrap_or(&url);
-            Box::pin(self.refine_recovery(record, url, &recoveries)).await?;
-        }
+        let uncertain =
+            Box::pin(self.refine_recoveries(&mut ancestry, &current, (&url, &moves), &recoveries)).await?;
         let recovered =
             recoveries.into_iter().filter(RecoveryJob::has_founded).map(|it| it.backup.archive).collect();
         Ok(HubLog {
@@ -161,33 +169,43 @@ impl BackupService {
             unread_source,
             moves,
             recovered,
+            uncertain,
         })
     }
 
-    /// Sets what a recovery has really kept of the record's parent, which is at `url`.
-    async fn refine_recovery(
+    /// Sets what each recovery has really kept of its parent archive. Returns what is unknown of those before `current`.
+    async fn refine_recoveries(
         &self,
-        record: &mut Record,
-        url: &str,
+        ancestry: &mut Ancestry,
+        current: &str,
+        (url, moves): (&str, &Moves),
         recoveries: &[RecoveryJob],
-    ) -> Result<(), OperationError> {
-        let jobs = Vec::from_iter(
-            recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == record.parent),
-        );
-        if !jobs.is_empty() && jobs.iter().all(|it| it.loss() == Loss::Impossible) {
-            record.recovered.clear();
-        }
-        for (partition, index) in &mut record.recovered {
-            let Some(last) = record.tails.get(partition).filter(|last| *index < last.index) else { continue };
-            match self.stores.bucket(url)?.open(&record.parent).await {
-                Ok((archive, _)) => {
-                    *index = Box::pin(kept_through(&archive, *partition, *index, *last)).await?
+    ) -> Result<Vec<Uncertain>, OperationError> {
+        let (own, mut uncertain) = (ancestry.leading_to(current), Vec::new());
+        for Record { archive: child, parent, recovered, tails, .. } in &mut ancestry.0 {
+            let jobs = || recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == *parent);
+            if jobs().map(RecoveryJob::loss).max() == Some(Loss::Impossible) {
+                recovered.clear();
+            }
+            for (&partition, index) in recovered {
+                let Some(last) = tails.get(&partition).filter(|last| *index < last.index) else { continue };
+                let url = moves.locations.get(parent).map_or(url, String::as_str);
+                let archive = match self.stores.bucket(url)?.open(parent).await {
+                    Err(error) if error.is_damage() => continue,
+                    opened => opened?.0,
+                };
+                let (certain, possible) = Box::pin(kept_through(&archive, partition, *index, *last)).await?;
+                *index = certain;
+                if certain < possible && own.iter().any(|it| it.archive == *child) {
+                    uncertain.push(Uncertain {
+                        archive: archive.id,
+                        partition,
+                        indexes: certain + 1..=possible,
+                    });
                 }
-                Err(error) if error.is_damage() => {}
-                Err(error) => return Err(error.into()),
             }
         }
-        Ok(())
+        Ok(uncertain)
     }
 
     /// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
@@ -284,6 +302,9 @@ impl HubLog<'_> {
                 let newest = cut(&archive, None).await?.map_or(since, |it| it.at);
                 if let Some(cut) = cut(&archive, Some(since.min(newest))).await? {
                     spans[at].after = Bound::at(&cut.points);
+                } else if at > 0 && Box::pin(self.predecessor(&archive.id)).await.is_some() {
+                    // The partitions move after the new archive has started.
+                    continue;
                 }
                 return Ok((spans.split_off(at), None));
             }
@@ -301,6 +322,8 @@ impl HubLog<'_> {
         let (mut visitor, mut coverage) = (visitor, Coverage::default());
         for span in spans {
             let is_flushed = Box::pin(self.flush(span)).await;
+            // Before the read, because the last entries may still be on their way.
+            let is_continued = Box::pin(self.is_continued(&span.archive)).await;
             let archive = match self.open(&span.archive).await? {
                 Ok((archive, _)) => archive,
                 Err(why) => {
@@ -315,6 +338,7 @@ impl HubLog<'_> {
             coverage.caveats.push(caveats.clone());
             let earlier = Box::pin(self.predecessors(&span.archive)).await?;
             let follows_gap = self.moves.arrivals.contains_key(&span.archive) && earlier.is_empty();
+            let moved = (is_continued && span.through == Bound::END).then(|| self.service.now());
             let times = |at| self.ancestry.restore_times(&span.archive, at);
             let reader = SpanReader {
                 archive: archive.clone(),
@@ -324,7 +348,7 @@ impl HubLog<'_> {
                 is_handed_over: self.is_handed_over(&span.archive),
                 until,
                 start: times(&span.after).min(),
-                end: until.into_iter().chain(times(&span.through).max()).min(),
+                end: [until, times(&span.through).max(), moved].into_iter().flatten().min(),
                 expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current) || follows_gap,
                 scratch: self.service.scratch(),
                 meter: Arc::clone(&self.meter),
@@ -340,7 +364,7 @@ impl HubLog<'_> {
                 recorded: caveats.restarts.into_iter().find(|it| it.to > at),
             }));
             let is_final = freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it)));
-            if !is_final && !Box::pin(self.is_continued(&span.archive)).await {
+            if !is_final && !is_continued {
                 let is_covered = is_flushed || until.is_some_and(|until| until <= coverage.through);
                 coverage
                     .unknown
@@ -380,6 +404,20 @@ impl HubLog<'_> {
     /// The archive that a move has started after this one.
     pub(super) fn successor(&self, archive: &str) -> Option<&String> {
         self.moves.arrivals.iter().find(|(_, left)| *left == archive).map(|(arrival, _)| arrival)
+    }
+
+    /// Adds the archives in which the spans that reach their end continue, unless the hub descends from them.
+    pub(super) fn with_successors(&self, mut spans: Vec<Span>) -> Vec<Span> {
+        let (kept, mut at) = (self.ancestry.leading_to(&self.current), 0);
+        while let Some(span) = spans.get(at) {
+            at += 1;
+            if let Some(next) = self.successor(&span.archive).filter(|_| span.through == Bound::END)
+                && spans.iter().chain(&kept).all(|it| it.archive != *next)
+            {
+                spans.insert(at, Span::rest(next, Bound::START));
+            }
+        }
+        spans
     }
 
     /// Whether a move has ended an archive, and the next one begins where it ends.

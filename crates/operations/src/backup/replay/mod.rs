@@ -141,7 +141,7 @@ impl BackupService {
         let log = self.hub_log(hub, from.as_deref(), meter).await?;
         let window = if let Some(id) = request.options.failover {
             let (archive, cut) = self.failover_cut(hub, id).await?;
-            vec![Span::rest(&archive.id, Bound::at(&cut))]
+            log.with_successors(vec![Span::rest(&archive.id, Bound::at(&cut))])
         } else if let Some(archive) = archive {
             let kept = log.ancestry.leading_to(&log.current);
             if log.ancestry.0.iter().all(|it| it.archive != *archive && it.parent != *archive) {
@@ -156,7 +156,7 @@ impl BackupService {
             }
             vec![Span::rest(archive, reach(&kept, archive))]
         } else {
-            log.ancestry.rolled_back(&log.current, &[]).ok_or_else(|| {
+            log.ancestry.rolled_back(&log.current, &[]).map(|it| log.with_successors(it)).ok_or_else(|| {
                 OperationError::RestoreRefused(format!(
                     "task hub {hub:?} was not restored from a backup or resumed after data loss; pass --since to choose the window"
                 ))
@@ -191,7 +191,7 @@ impl BackupService {
             let (scan, mut coverage) = log.read(&spans, request.until, scan).await?;
             coverage.unknown.extend(skipped);
             unused.extend_from_slice(&coverage.unused);
-            match log.ancestry.rolled_back(&log.current, &unused) {
+            match log.ancestry.rolled_back(&log.current, &unused).map(|it| log.with_successors(it)) {
                 Some(wider) if request.is_default_window() && wider != *window => *window = wider,
                 Some(_) | None => return Ok((scan, coverage)),
             }

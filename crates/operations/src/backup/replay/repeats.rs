@@ -1,6 +1,5 @@
 //! Finds in the receiving hub's own backup which of the selected commands it has applied before.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{ReplayOutcome, ReplayRequest};
@@ -10,14 +9,17 @@ use engine::limits::REQUEST_WINDOW_SECONDS;
 use engine::time::Timestamp;
 use procedures::OperationError;
 
+use super::ancestry::Span;
 use super::log::HubLog;
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
 
+const KEY_LIFETIME: Duration = Duration::from_secs(REQUEST_WINDOW_SECONDS);
+
 impl BackupService {
     /// A hub may have forgotten the idempotency keys that it saw before this time.
     pub(super) fn keys_remembered_since(&self) -> Timestamp {
-        self.now().minus(Duration::from_secs(REQUEST_WINDOW_SECONDS))
+        self.now().minus(KEY_LIFETIME)
     }
 
     /// Settles the commands that the receiving hub has applied under their keys. Fails if it may have missed some.
@@ -28,19 +30,40 @@ impl BackupService {
         found: &mut [Found],
         options: &ReplayRequest,
     ) -> Result<(), OperationError> {
+        refuse_uncertain(own, found);
         let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(()) };
         self.stores.archive_of(target)?;
-        let keys: BTreeMap<_, _> =
-            found.iter().filter(|it| it.is_pending()).map(|it| (it.key, None)).collect();
-        // Only the state before a request shows that it was a retry, whose original may be this much older.
-        let has_retries = found.iter().any(|it| it.is_pending() && !it.is_verified);
-        let margin = Duration::from_secs(if has_retries { REQUEST_WINDOW_SECONDS } else { 0 });
-        let (recent, began) = own.kept_since(since.minus(margin)).await?;
+        let (recent, began) = own.kept_since(since).await?;
+        let mut gap = Box::pin(self.mark_seen(own, &recent, pending(found), options)).await?;
+        // The older spans come separately, so that a former store that fails takes nothing from the result so far.
         let branches = found.iter().filter(|it| it.is_pending()).map(|it| it.archive.as_str()).collect();
-        let spans = own.ancestry.since_branching(&own.current, &recent, &branches);
-        let (Tally { keys, .. }, mut coverage) = own.read(&spans, None, Tally { keys, requests: 0 }).await?;
+        let older = own.ancestry.since_branching(&own.current, &recent, &branches);
+        if older != recent {
+            gap = Box::pin(self.mark_seen(own, &older, pending(found), options)).await?.or(gap);
+        }
+        // Only the state before a request shows that it was a retry, whose original may be a little older.
+        let unverified = Vec::from_iter(pending(found).into_iter().filter(|it| !it.is_verified));
+        if let Some(first) = unverified.first() {
+            let (spans, _) = own.kept_since(first.at.minus(KEY_LIFETIME)).await?;
+            gap = Box::pin(self.mark_seen(own, &spans, unverified, options)).await?.or(gap);
+        }
+        let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
+        let gap = gap.or(late).filter(|_| since <= self.keys_remembered_since());
+        gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it)))
+    }
+
+    /// Settles those of the `commands` that `spans` hold. Returns a part of the spans that the store lacks.
+    async fn mark_seen(
+        &self,
+        own: &HubLog<'_>,
+        spans: &[Span],
+        commands: Vec<&mut Found>,
+        options: &ReplayRequest,
+    ) -> Result<Option<String>, OperationError> {
+        let keys = commands.iter().map(|it| (it.key, None)).collect();
+        let (Tally { keys, .. }, mut coverage) = own.read(spans, None, Tally { keys, requests: 0 }).await?;
         let remembered = self.keys_remembered_since();
-        for command in found.iter_mut().filter(|it| it.is_pending()) {
+        for command in commands {
             command.listed.outcome = match keys.get(&command.key).copied().flatten() {
                 // The hub would repeat its first answer.
                 Some(at) if at > remembered && !options.dry_run => ReplayOutcome::Applied,
@@ -48,9 +71,21 @@ impl BackupService {
                 None => ReplayOutcome::Pending,
             };
         }
-        let late =
-            began.filter(|at| *at > since).map(|at| format!("the hub's backup began at {}", show_time(at)));
-        let gap = coverage.unknown.pop().map(|it| it.problem).or(late).filter(|_| since <= remembered);
-        gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it)))
+        Ok(coverage.unknown.pop().map(|it| it.problem))
+    }
+}
+
+fn pending(found: &mut [Found]) -> Vec<&mut Found> {
+    found.iter_mut().filter(|it| it.is_pending()).collect()
+}
+
+fn refuse_uncertain(own: &HubLog<'_>, found: &mut [Found]) {
+    for command in pending(found) {
+        let (archive, (partition, index)) = (&command.archive, command.entry);
+        let mut ranges =
+            own.uncertain.iter().filter(|it| it.archive == *archive && it.partition == partition);
+        if ranges.any(|it| it.indexes.contains(&index)) {
+            command.refuse("a recovery may have kept it");
+        }
     }
 }

@@ -50,6 +50,8 @@ fn replay_id(archive: &str, position: &str) -> RequestId {
 /// A selected command.
 pub(super) struct Found {
     pub(super) archive: String,
+    /// Its partition and index there.
+    pub(super) entry: (u32, u64),
     pub(super) at: Timestamp,
     pub(super) id: InstanceId,
     pub(super) key: Key,
@@ -63,6 +65,13 @@ pub(super) struct Found {
 impl Found {
     pub(super) fn is_pending(&self) -> bool {
         self.listed.outcome == ReplayOutcome::Pending
+    }
+
+    /// Leaves it to the operator, because the hub may have it for this reason.
+    pub(super) fn refuse(&mut self, why: &str) {
+        self.listed.outcome = ReplayOutcome::Refused;
+        self.listed.error =
+            Some(format!("{why}; if the hub lacks it, add --again --position {}", self.listed.position));
     }
 }
 
@@ -171,6 +180,7 @@ impl Scan {
         let listed = ReplayedCommand { position, at: time, kind, id: text, name, outcome, error };
         self.found.push(Found {
             archive: archive.to_owned(),
+            entry: (partition, index),
             at,
             id,
             key,
