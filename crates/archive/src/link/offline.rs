@@ -60,7 +60,13 @@ impl Record {
 
     /// For an attested record: the last owner in `history` before the promoted hub.
     pub fn predecessor<'a>(&self, history: &'a History) -> Option<&'a history::Record> {
-        history.owners().take_while(|it| it.cluster != self.owner.cluster || it.lineage < self.lineage).last()
+        // An earlier hub of this name may have had any lineage.
+        let start =
+            self.transfers.last().and_then(|it| history.founding(&it.archive)).map_or(0, |it| it.number);
+        let is_earlier = |it: &&history::Record| {
+            it.number <= start || it.cluster != self.owner.cluster || it.lineage < self.lineage
+        };
+        history.owners().take_while(is_earlier).last()
     }
 
     /// For an attested record: whether an owner that no fence in this store would stop was recorded first.
