@@ -84,6 +84,8 @@ pub struct Controller {
     /// The current request, and the monotonic time at which this controller first read it.
     request: (u64, Duration),
     last_heartbeat: Option<(Duration, Heartbeat)>,
+    /// An archive, and its [unrecorded segments](LinkStore::unrecorded) at the owner's first heartbeat about it.
+    unrecorded: (String, Vec<u64>),
 }
 
 type Proposal = Result<Option<Record>, Failure>;
@@ -180,6 +182,12 @@ impl Controller {
                 None => store.heartbeat(&me).await?.and_then(|it| it.disk_since),
             };
             beat.disk_since = beat.disk_since.into_iter().chain(before).max_by_key(|it| Timestamp::from(*it));
+            if !beat.archived.is_empty() {
+                if self.unrecorded.0 != beat.archive {
+                    self.unrecorded = (beat.archive.clone(), store.unrecorded(&beat).await?);
+                }
+                beat.require(&self.unrecorded.1);
+            }
             store.put_heartbeat(&me, &beat).await?;
             self.last_heartbeat = Some((now, beat));
         }

@@ -53,6 +53,16 @@ impl Heartbeat {
         }
     }
 
+    /// Makes an owner's heartbeat confirm only tables that have reached these indexes. An older disk lacks the entries.
+    pub fn require(&mut self, indexes: &[u64]) {
+        let partitions = self.indexes.iter_mut().zip(&self.archived).zip(&mut self.archived_through);
+        for (((last, archived), through), required) in partitions.zip(indexes) {
+            if required > archived {
+                (*last, *through) = (*required.max(last), Moment::default());
+            }
+        }
+    }
+
     /// By an owner's heartbeat: the time up to which a table that has reached `index` has every write.
     pub fn confirms(&self, partition: usize, index: u64) -> Timestamp {
         let has = |indexes: &[u64]| indexes.get(partition).is_some_and(|needed| index >= *needed);

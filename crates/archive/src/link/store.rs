@@ -11,6 +11,8 @@ use bytes::Bytes;
 use engine::catalog::backup::BACKUP_SINCE;
 
 use super::{Heartbeat, Loss, Record, State};
+use crate::timeline::for_partitions;
+use crate::writer::newest_segment;
 use crate::{Bucket, Error, mutants};
 
 /// Pruning keeps this many records, which is about ten switchovers.
@@ -169,6 +171,16 @@ impl LinkStore {
             Err(Error::Corrupt { .. }) => Ok(None),
             found => found,
         }
+    }
+
+    /// By partition: the first index of the newest segment beyond what an owner's heartbeat calls archived, or 0.
+    pub async fn unrecorded(&self, heartbeat: &Heartbeat) -> Result<Vec<u64>, Error> {
+        let archive = match self.bucket.open(&heartbeat.archive).await {
+            Err(error) if error.is_damage() => return Ok(Vec::new()),
+            opened => opened?.0,
+        };
+        let partitions = (0..).zip(&heartbeat.archived);
+        for_partitions(partitions.map(|(partition, upto)| newest_segment(&archive, partition, *upto))).await
     }
 
     pub(super) async fn put_heartbeat(&self, cluster: &str, heartbeat: &Heartbeat) -> Result<(), Error> {

@@ -1,8 +1,10 @@
 //! The records of a takeover without the store, and of a move.
 
 use archive::history::{self, Cause, History};
-use archive::link::{Loss, LostRequest, Member, Record, StandbyCut, State};
+use archive::link::{Heartbeat, LinkStore, Loss, LostRequest, Member, Record, StandbyCut, State};
 use engine::time::Timestamp;
+
+use crate::support::{hub, time, wait};
 
 fn member(name: &str) -> Member {
     Member { cluster: name.to_owned(), address: name.to_owned() }
@@ -58,6 +60,41 @@ fn a_promotion_yields_only_to_an_owner_that_its_fence_cannot_reach() {
         history.push(entry(Cause::Promoted, "west", 17));
         assert_eq!(attest(&active(), 9).is_overtaken(&history, Some(&newest)), yields, "{history:?}");
     }
+}
+
+#[test]
+fn a_promotion_ignores_an_earlier_hub_of_its_name() {
+    let attested = attest(&active(), 9);
+    let entry = |cluster: &str, archive: &str, lineage| history::Record {
+        cluster: cluster.to_owned(),
+        archive: archive.to_owned(),
+        lineage,
+        ..history::Record::default()
+    };
+    let mut history = History::new("orders", entry("north", "deleted", 17));
+    history.push(entry("west", "deleted too", 33));
+    history.push(entry("east", &attested.transfers[0].archive, 1));
+    history.push(entry("west", "promoted", attested.lineage));
+    assert_eq!(attested.predecessor(&history).unwrap().cluster, "east");
+    assert!(!attested.is_overtaken(&history, None));
+}
+
+#[test]
+fn the_heartbeat_of_an_older_disk_confirms_no_table_that_lacks_archived_entries() {
+    let (store, [mut leader]) = hub();
+    let old = leader.work(1).upload().state().0;
+    leader.work(2).upload();
+    let at = time(9).into();
+    let mut beat = Heartbeat {
+        at,
+        archive: "a".to_owned(),
+        indexes: vec![old],
+        archived: vec![old],
+        archived_through: vec![at],
+        ..Heartbeat::default()
+    };
+    beat.require(&wait(LinkStore::new(store.bucket(), "orders").unrecorded(&beat)).unwrap());
+    assert_eq!([old, leader.state().0].map(|index| beat.confirms(0, index)), [Timestamp::ZERO, time(9)]);
 }
 
 #[test]
