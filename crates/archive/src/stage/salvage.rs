@@ -298,15 +298,36 @@ impl<'a> LogScan<'a> {
         self.table.as_mut().filter(|it| it.applied().index < id.index)
     }
 
-    /// Whether the entry is a request that took effect; `None` without the state before it.
-    pub fn apply(&mut self, id: LogId, entry: &Entry) -> Result<Option<bool>, Error> {
-        let Some(table) = self.state_before(id) else { return Ok(None) };
+    /// Applies an entry, and says what it did. Before the first snapshot, that snapshot's stored replies decide.
+    pub fn apply(&mut self, id: LogId, entry: &Entry) -> Result<Outcome, Error> {
+        let Some(table) = &mut self.table else { return Ok(Outcome::Unknown) };
+        if table.applied().index >= id.index {
+            return Ok(match table.view(|rows| view::past_reply(rows, id, entry))? {
+                Some(reply) if took_effect(&reply) => Outcome::Accepted,
+                Some(_) => Outcome::NoEffect,
+                None => Outcome::Unknown,
+            });
+        }
         let digest = table.view(view::meta)?.digest;
         let effects = table.replay(id, Some(entry))?;
         let is_accepted = effects.iter().any(|it| matches!(it, Effect::Reply(reply) if took_effect(reply)));
         // A deduplicated retry repeats the first reply, but changes no row.
-        Ok(Some(is_accepted && table.view(view::meta)?.digest != digest))
+        let has_changed = is_accepted && table.view(view::meta)?.digest != digest;
+        Ok(if has_changed { Outcome::Applied } else { Outcome::NoEffect })
     }
+}
+
+/// What an archived request did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// It changed the partition.
+    Applied,
+    /// It changed the partition, unless it was the retry of a request that had.
+    Accepted,
+    /// It was refused, or changed nothing.
+    NoEffect,
+    /// No snapshot shows it.
+    Unknown,
 }
 
 /// Whether a reply confirms a change.

@@ -16,6 +16,7 @@ mod listing;
 pub mod maintenance;
 mod message;
 mod outstanding;
+mod past_reply;
 mod payloads;
 pub mod purges;
 mod redelivery;

@@ -14,6 +14,7 @@ pub use crate::partition::entities::view::*;
 pub use crate::partition::family::*;
 use crate::partition::listing;
 use crate::partition::outstanding::{self, outbox_page};
+pub use crate::partition::past_reply::past_reply;
 use crate::partition::state::activities::{ActivityRow, DETACHED};
 use crate::partition::state::finished::FinishedRow;
 use crate::partition::state::history::{Audience, TaskInputs, events_in_full, full_bytes, past, read_chunk};

@@ -20,6 +20,7 @@ mod models;
 mod operation_words;
 mod outcomes;
 mod overlay;
+mod past_replies;
 mod payloads;
 mod placement;
 mod policy;

@@ -165,7 +165,7 @@ fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Fail
     let title =
         format!("Incomplete: {} requests cannot be replayed; send them again yourself", unsupported.len());
     omissions::print(&title, &unsupported, global)?;
-    omissions::print("Incomplete: an unknown number of requests is missing", &receipt.unknown, global)?;
+    omissions::print("Incomplete: the backup does not account for every request", &receipt.unknown, global)?;
     receipt.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
     if receipt.unknown.is_empty() {
         global.hint(&format!("the replay window is complete through {}", receipt.archived_through));

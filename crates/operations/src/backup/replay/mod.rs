@@ -29,7 +29,7 @@ use self::earlier::audit_detail;
 use self::log::{Coverage, HubLog, Restarted};
 pub(super) use self::log::{Logged, Visitor};
 pub(crate) use self::scan::instance_or_entity;
-use self::scan::{Scan, Tally};
+use self::scan::{Scan, Tally, unverified};
 pub(super) use self::scan::{client_request, for_each_applied};
 use self::submit::{Spool, submit_pending};
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
@@ -104,10 +104,9 @@ impl BackupService {
                 Box::pin(self.add_unlogged(&request, id, &mut receipt)).await?;
             } else {
                 Box::pin(self.add_takeovers(&request, &window, coverage.restarted, &mut receipt)).await?;
-            }
-            if options.failover.is_none() {
                 receipt.left_out = Box::pin(left_out(&request, &log, &window)).await?;
             }
+            receipt.unknown.extend(unverified(&found));
             if !options.dry_run {
                 let attested = if options.attest_latest_disk { "; latest disk attested" } else { "" };
                 let detail = audit_detail(&receipt.archive, &found) + attested;

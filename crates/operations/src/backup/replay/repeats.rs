@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::{ReplayOutcome, ReplayRequest};
 use archive::show_time;
+use archive::stage::salvage::Outcome;
 use engine::catalog::HubView;
 use engine::limits::REQUEST_WINDOW_SECONDS;
 use engine::time::Timestamp;
@@ -42,7 +43,7 @@ impl BackupService {
             gap = Box::pin(self.mark_seen(own, &older, pending(found), options)).await?.or(gap);
         }
         // Only the state before a request shows that it was a retry, whose original may be a little older.
-        let unverified = Vec::from_iter(pending(found).into_iter().filter(|it| !it.is_verified));
+        let unverified = Vec::from_iter(pending(found).into_iter().filter(|it| it.original != Outcome::Applied));
         if let Some(first) = unverified.first() {
             let (spans, _) = own.kept_since(first.at.minus(KEY_LIFETIME)).await?;
             gap = Box::pin(self.mark_seen(own, &spans, unverified, options)).await?.or(gap);

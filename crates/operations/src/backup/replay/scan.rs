@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{ReplayKind, ReplayOutcome, ReplayReceipt, ReplayedCommand};
+use api::{Omission, ReplayKind, ReplayOutcome, ReplayReceipt, ReplayedCommand};
 use archive::link::LostRequest;
-use archive::stage::salvage::LogScan;
+use archive::stage::salvage::{LogScan, Outcome};
 use archive::stage::{Meter, StagedTable};
 use archive::{Archive, Error, show_time};
 use engine::catalog::backup::CutPoint;
@@ -28,10 +28,10 @@ use super::{Logged, Replay, Visitor};
 use crate::backup::Scratch;
 use crate::backup::instance::staged_value;
 
-const UNVERIFIED: &str =
-    "no intact snapshot precedes some of the requests, so their originals may have been refused";
 /// The other kinds stop, repeat or delete work, and are often the very mistake that a restore undid.
 const DEFAULT_KINDS: &[ReplayKind] = &[ReplayKind::Start, ReplayKind::Raise, ReplayKind::Signal];
+/// Positions that one message names.
+const NAMED_MAX: usize = 20;
 
 /// A hash of a request's id and content. Retries and replays of one request share it.
 pub(super) type Key = [u8; 32];
@@ -55,8 +55,8 @@ pub(super) struct Found {
     pub(super) at: Timestamp,
     pub(super) id: InstanceId,
     pub(super) key: Key,
-    /// Whether it is known to have taken effect.
-    pub(super) is_verified: bool,
+    /// What it did in that archive.
+    pub(super) original: Outcome,
     /// Where the spool has it, with its large values in place.
     pub(super) spooled: (u64, usize),
     pub(super) listed: ReplayedCommand,
@@ -73,6 +73,20 @@ impl Found {
         self.listed.error =
             Some(format!("{why}; if the hub lacks it, add --again --position {}", self.listed.position));
     }
+}
+
+/// Reports the pending commands that their hub may have refused. They are sent, because almost all were acknowledged.
+pub(super) fn unverified(found: &[Found]) -> Option<Omission> {
+    let unverified = found.iter().filter(|it| it.is_pending() && it.original == Outcome::Unknown);
+    let positions = Vec::from_iter(unverified.map(|it| it.listed.position.as_str()));
+    let (named, others) = positions.split_at(positions.len().min(NAMED_MAX));
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let problem = format!(
+        "no snapshot shows whether the hub accepted the requests at {}{more}. A replay sends them all, so check that \
+         their clients did not get an error",
+        named.join(", ")
+    );
+    (!named.is_empty()).then_some(Omission { problem, remedy: None })
 }
 
 /// A scan and its results so far.
@@ -132,13 +146,13 @@ impl Scan {
 
     fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
         let (archive, partition, index) = (logged.archive, logged.partition, logged.id.index);
-        let (applied, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
-        let Some(mut command) = logged.entry.command.filter(|_| applied != Some(false)) else {
+        let (original, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
+        let Some(mut command) = logged.entry.command.filter(|_| original != Outcome::NoEffect) else {
             return Ok(());
         };
         let Some(request) = client_request((partition, index), at, &command) else { return Ok(()) };
         let own_id = replay_id(archive, &request.position);
-        let (key, is_repeat) = self.assign_key(&mut command, own_id, archive, applied.is_some());
+        let (key, is_repeat) = self.assign_key(&mut command, own_id, archive, original);
         let log = if archive == self.receipt.archive {
             partition.to_string()
         } else {
@@ -165,9 +179,6 @@ impl Scan {
             }
             return Ok(());
         }
-        if applied.is_none() && self.receipt.warnings.first().is_none_or(|it| it != UNVERIFIED) {
-            self.receipt.warnings.insert(0, UNVERIFIED.to_owned());
-        }
         let (outcome, error, spooled) = match (!is_present).then(|| self.keep(command, scan.table.as_mut())) {
             None => (ReplayOutcome::Present, None, (0, 0)),
             Some(Ok(spooled)) => (ReplayOutcome::Pending, None, spooled),
@@ -184,7 +195,7 @@ impl Scan {
             at,
             id,
             key,
-            is_verified: applied.is_some(),
+            original,
             spooled,
             listed,
         });
@@ -197,11 +208,11 @@ impl Scan {
         command: &mut Command,
         own_id: RequestId,
         archive: &str,
-        is_verified: bool,
+        original: Outcome,
     ) -> (Key, bool) {
         let earlier = key_of(command).and_then(|key| self.seen.insert(key, archive.to_owned()));
         // A hub applies a key again once it has forgotten it. The receiver would take that for a retry.
-        let is_reused = is_verified && earlier.as_deref() == Some(archive);
+        let is_reused = original == Outcome::Applied && earlier.as_deref() == Some(archive);
         if let Some(request) = command.request_mut()
             && (is_reused || self.request.options.again || request.as_ref().is_none_or(|it| it.counter > 0))
         {
@@ -264,8 +275,8 @@ impl Visitor for Tally {
         scan: &'a mut LogScan<'_>,
     ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
-            let (applied, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
-            if let Some(mut command) = logged.entry.command.filter(|_| applied != Some(false)) {
+            let (outcome, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
+            if let Some(mut command) = logged.entry.command.filter(|_| outcome != Outcome::NoEffect) {
                 let request = client_request((logged.partition, logged.id.index), at, &command);
                 self.requests += u64::from(request.is_some());
                 if let Some(time) = key_of(&mut command).and_then(|key| self.keys.get_mut(&key)) {
@@ -308,7 +319,7 @@ pub(in crate::backup) async fn for_each_applied(
     let file = (&scratch.disk, scratch.path.as_path());
     let mut scan = LogScan::open((archive, partition), &[], (start.index, last), file, meter).await?;
     while let Some((id, entry)) = scan.next_entry().await? {
-        if scan.apply(id, &entry)? != Some(false)
+        if scan.apply(id, &entry)? != Outcome::NoEffect
             && let Some(command) = entry.command
             && !visit(Applied { index: id.index, at: entry.at.into(), command })?
         {

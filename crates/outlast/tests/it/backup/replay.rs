@@ -189,6 +189,50 @@ fn the_former_location_has_the_state_for_requests_before_the_first_snapshot() {
     assert_eq!((field(&receipt["commands"], "id"), &receipt["warnings"]), (vec!["early".into()], &json!([])));
 }
 
+/// Restores the hub, and sends it four requests before its new archive has a snapshot. Two are refused.
+fn request_before_the_first_snapshot(server: &Server, bucket: &Bucket) -> String {
+    let first = back_up(server, 1, "s3://bucket");
+    bucket.deny("data", &["put", "/pages/"]);
+    replace(server, &first);
+    refused(server, "--hub orders instance start unhandled --id first", "exists");
+    refused(server, "--hub orders instance raise early refused", "early");
+    start(server, "orders", "early");
+    run(server, "--hub orders instance raise early accepted");
+    first
+}
+
+#[test]
+fn the_first_snapshot_shows_which_earlier_requests_were_refused() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", FREQUENT);
+    let first = request_before_the_first_snapshot(&server, &bucket);
+    bucket.deny("data", &[]);
+    server.poll_json(&words("backup create orders"), |it| it["at"].is_string());
+
+    replace(&server, &first);
+    let receipt = run(&server, "backup replay orders --yes");
+    assert_eq!(field(&receipt["commands"], "name"), ["accepted", "unhandled"], "{receipt}");
+    assert_eq!(field(&receipt["commands"], "outcome"), ["applied", "applied"]);
+}
+
+#[test]
+fn a_replay_is_incomplete_if_no_snapshot_shows_which_requests_were_refused() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", FREQUENT);
+    let first = request_before_the_first_snapshot(&server, &bucket);
+    let archive = own_archive(&server);
+    let listing = format!("backup replay orders --archive {archive} --again --dry-run");
+    replace(&server, &first);
+    bucket.deny("data", &[]);
+
+    server.poll_json(&words(&listing), |it| it["commands"].as_array().is_some_and(|it| it.len() == 4));
+    let receipt = incomplete(&server);
+    let position = receipt["commands"][3]["position"].as_str().unwrap();
+    let unknown = receipt["unknown"].to_string();
+    assert!(unknown.contains("whether the hub accepted") && unknown.contains(position), "{receipt}");
+    assert_eq!(instances(&server, "orders"), ["early", "first"]);
+}
+
 #[test]
 fn a_replay_is_incomplete_if_the_former_location_has_refused_the_last_requests() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
