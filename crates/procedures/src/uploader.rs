@@ -12,6 +12,7 @@ use archive::writer::{self, Extent, Snapshot};
 use archive::{Archive, Error, damage};
 use engine::catalog::backup::BackupConfig;
 use engine::id::PartitionId;
+use engine::partition::command::Moment;
 use engine::partition::effect::Reply;
 use engine::partition::maintenance::{
     ArchiveProgress, Barrier, FROZEN_SUPERSEDED, Maintenance, Operation, fork_reason,
@@ -84,6 +85,29 @@ pub trait Host {
     fn count(&self, bytes: u64, gaps: u64);
 }
 
+/// Uploads the segment after `progress`, with the marks of the other partitions.
+async fn put_segment(
+    host: &impl Host,
+    (archive, partition): (&Archive, u32),
+    (progress, tail): (&ArchiveProgress, Option<Extent>),
+    entries: Vec<LogEntry>,
+) -> Result<(ArchiveProgress, Extent), Error> {
+    let frontier = host.exchange_marks(archive, &Mark::new(progress, &entries)).await;
+    writer::append(archive, partition, progress, tail, (entries, Some(frontier))).await
+}
+
+/// Records that the uploaded log has every write until `through`, with the marks of the other partitions.
+async fn put_head(
+    host: &impl Host,
+    (archive, partition): (&Archive, u32),
+    progress: &ArchiveProgress,
+    through: Moment,
+) -> Result<(), Error> {
+    let mark = Mark { through, ..Mark::new(progress, &[]) };
+    let frontier = Some(host.exchange_marks(archive, &mark).await);
+    writer::put_head(archive, partition, Head { index: mark.upto, through, frontier }).await
+}
+
 /// Completes an archive that the partition has left. After a move, its log ends where the next archive's begins.
 ///
 /// It records no progress, so no later leader continues it.
@@ -101,17 +125,9 @@ pub async fn upload_remainder(
         let uploaded = usize::try_from(progress.upto - state.progress.upto).unwrap_or(usize::MAX);
         let next = writer::next_segment(entries.iter().skip(uploaded), segment_bytes);
         if next.is_empty() {
-            let mark = Mark { through: *through, ..Mark::new(&progress, &[]) };
-            let frontier = Some(host.exchange_marks(archive, &mark).await);
-            return writer::put_head(
-                archive,
-                partition,
-                Head { index: mark.upto, through: *through, frontier },
-            )
-            .await;
+            return put_head(host, (archive, partition), &progress, *through).await;
         }
-        let frontier = host.exchange_marks(archive, &Mark::new(&progress, &next)).await;
-        let written = writer::append(archive, partition, &progress, tail, (next, Some(frontier))).await?;
+        let written = put_segment(host, (archive, partition), (&progress, tail), next).await?;
         host.count(written.1.entry_bytes, 0);
         (progress, tail) = (written.0, Some(written.1));
     }
@@ -219,10 +235,7 @@ impl<'a, H: Host> Uploader<'a, H> {
             let wanted = confirmed.as_ref().unwrap_or(&status).last_command;
             let progress = self.upload_through(&archive, wanted).await?;
             if let Some(confirmed) = &confirmed {
-                let mark = Mark { through: confirmed.now, ..Mark::new(&progress, &[]) };
-                let frontier = Some(self.host.exchange_marks(&archive, &mark).await);
-                let head = Head { index: mark.upto, through: mark.through, frontier };
-                writer::put_head(&archive, self.partition.0, head).await?;
+                put_head(self.host, (&archive, self.partition.0), &progress, confirmed.now).await?;
             }
             snapshot = self.advance_snapshot(&archive).await?.map(|index| (archive, index));
         }
@@ -291,9 +304,8 @@ impl<'a, H: Host> Uploader<'a, H> {
                     }
                 }
             }
-            let frontier = self.host.exchange_marks(archive, &Mark::new(progress, &entries)).await;
             let (next, tail) =
-                writer::append(archive, partition, progress, self.tail, (entries, Some(frontier))).await?;
+                put_segment(self.host, (archive, partition), (progress, self.tail), entries).await?;
             self.tail = Some(tail);
             self.record(next).await?;
             self.host.count(tail.entry_bytes, 0);
@@ -345,9 +357,8 @@ impl<'a, H: Host> Uploader<'a, H> {
             let status = self.current(status)?;
             let is_current = status.state.progress.version == progress.version;
             if is_current && !entries.is_empty() && !writer::needs_run(progress, status.first_retained) {
-                let frontier = self.host.exchange_marks(archive, &Mark::new(progress, &entries)).await;
                 let (next, _) =
-                    writer::append(archive, partition, progress, None, (entries, Some(frontier))).await?;
+                    put_segment(self.host, (archive, partition), (progress, None), entries).await?;
                 return self.record(next).await;
             }
         }

@@ -20,7 +20,12 @@ fn start(instance: &str, execution: &str, replaces: bool) -> Command {
 
 fn raise(instance: &str, source: &str, counter: u64) -> Command {
     let request = Some(RequestId { source: source.to_owned(), counter });
-    Command::RaiseEvent(RaiseEvent { instance: instance.to_owned(), request, name: "paid".into(), input: None })
+    Command::RaiseEvent(RaiseEvent {
+        instance: instance.to_owned(),
+        request,
+        name: "paid".into(),
+        input: None,
+    })
 }
 
 fn outcomes(machine: &mut Machine, first: usize) -> Vec<&'static str> {

@@ -89,24 +89,23 @@ impl ClockWatch<'_> {
         if status.state.config.archive != archive.id {
             return Err(Unavailable::NotLeading.into());
         }
-        self.check(status).await?;
-        for skew in self.pending(&status.state.progress) {
-            Skew::from(skew).record(archive).await?;
+        for skew in self.copy(archive, status).await? {
             self.seen.send_modify(|it| it.unsaved.retain(|other| *other != skew.into()));
         }
         Ok(self.propose(&status.state.progress, Vec::new()).await?)
     }
 
-    /// Checks the clock, and copies the skews to an archive that the partition has left.
+    /// Checks the clock, and copies the pending skews to an archive, which the partition may have left. Returns them.
     pub(super) async fn copy(
         &self,
         archive: &Archive,
         status: &MaintenanceStatus,
-    ) -> Result<(), OperationError> {
+    ) -> Result<Vec<ClockSkew>, OperationError> {
         self.check(status).await?;
-        for skew in self.pending(&status.state.progress) {
-            Skew::from(skew).record(archive).await?;
+        let skews = self.pending(&status.state.progress);
+        for skew in &skews {
+            Skew::from(*skew).record(archive).await?;
         }
-        Ok(())
+        Ok(skews)
     }
 }

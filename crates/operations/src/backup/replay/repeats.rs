@@ -43,7 +43,8 @@ impl BackupService {
             gap = Box::pin(self.mark_seen(own, &older, pending(found), options)).await?.or(gap);
         }
         // Only the state before a request shows that it was a retry, whose original may be a little older.
-        let unverified = Vec::from_iter(pending(found).into_iter().filter(|it| it.original != Outcome::Applied));
+        let unverified =
+            Vec::from_iter(pending(found).into_iter().filter(|it| it.original != Outcome::Applied));
         if let Some(first) = unverified.first() {
             let (spans, _) = own.kept_since(first.at.minus(KEY_LIFETIME)).await?;
             gap = Box::pin(self.mark_seen(own, &spans, unverified, options)).await?.or(gap);
