@@ -61,6 +61,17 @@ pub(super) fn reach(spans: &[Span], archive: &str) -> Bound {
         .fold(Bound::START, |bound, it| bound.merge(&it.through, u64::max))
 }
 
+/// What precedes `recent` in `spans`. Both lead to the same end.
+pub(super) fn preceding(mut spans: Vec<Span>, recent: &[Span]) -> Vec<Span> {
+    for span in &mut spans {
+        if let Some(read) = recent.iter().find(|it| it.archive == span.archive) {
+            span.through = span.through.merge(&read.after, u64::min);
+        }
+    }
+    spans.retain(|it| !it.is_empty());
+    spans
+}
+
 /// The first record of each archive.
 pub(super) fn founding_records(all: &[Record]) -> Vec<Record> {
     let (mut records, mut was_deleted) = (Vec::<Record>::new(), false);
@@ -100,25 +111,18 @@ impl Ancestry {
         spans
     }
 
-    /// Adds to `recent`, the last spans that led to `current`, all that `current` has and one of the `branches` lacks.
+    /// All that `current` has and one of the `branches` lacks.
     ///
     /// A branch may hold a replay of any request that it lacks. One without a common ancestor adds nothing.
-    pub(super) fn since_branching(
-        &self,
-        current: &str,
-        recent: &[Span],
-        branches: &BTreeSet<&str>,
-    ) -> Vec<Span> {
+    pub(super) fn since_branching(&self, current: &str, branches: &BTreeSet<&str>) -> Vec<Span> {
         let related = branches.iter().filter(|it| self.root(it) == self.root(current));
         let branches = Vec::from_iter(related.map(|it| self.leading_to(it)));
         let mut spans = self.leading_to(current);
         for span in &mut spans {
-            let start =
-                recent.iter().find(|it| it.archive == span.archive).map_or(Bound::END, |it| it.after.clone());
-            span.after =
-                branches.iter().fold(start, |bound, it| bound.merge(&reach(it, &span.archive), u64::min));
+            span.after = branches
+                .iter()
+                .fold(Bound::END, |bound, it| bound.merge(&reach(it, &span.archive), u64::min));
         }
-        spans.retain(|it| !it.is_empty() || recent.iter().any(|other| other.archive == it.archive));
         spans
     }
 
@@ -254,13 +258,15 @@ mod tests {
     #[test]
     fn a_search_for_repeats_starts_where_the_branches_part() {
         let ancestry = Ancestry(vec![restored("a", "", 0), restored("b", "a", 10), restored("c", "a", 20)]);
-        let recent = [Span::rest("c", Bound::START)];
+        let recent = [Span::rest("c", Bound::at(&restored("", "c", 30).cut))];
         for (branch, expected) in [
-            ("b", vec![("a", 10, 20), ("c", 0, LOG_END)]),
-            ("a", vec![("c", 0, LOG_END)]),
-            ("unrelated", vec![("c", 0, LOG_END)]),
+            ("b", vec![("a", 10, 20), ("c", 0, 30)]),
+            ("a", vec![("c", 0, 30)]),
+            ("c", vec![]),
+            ("unrelated", vec![]),
         ] {
-            assert_eq!(ranges(&ancestry.since_branching("c", &recent, &[branch].into()), 0), expected);
+            let older = preceding(ancestry.since_branching("c", &[branch].into()), &recent);
+            assert_eq!(ranges(&older, 0), expected);
         }
     }
 

@@ -1,7 +1,8 @@
 //! Reads spans of a hub's archives, and reports the parts that the store does not hold.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use api::Omission;
@@ -89,6 +90,8 @@ pub(in crate::backup) struct HubLog<'a> {
     /// Why the location from which the hub was restored cannot be read.
     unread_source: Option<String>,
     moves: Moves,
+    /// By archive, its [predecessor](Self::predecessor). Only a gap can still change, so none is remembered.
+    continuations: Mutex<BTreeMap<String, Archive>>,
     /// The archives that a recovery has closed.
     recovered: Vec<String>,
     /// The archived entries that a recovery in the hub's past may or may not have kept.
@@ -154,11 +157,8 @@ impl BackupService {
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
         let connection = Box::pin(self.connect_source(name, (&ancestry, &moves), &current, &hubs)).await;
         let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
-        let uncertain =
-            Box::pin(self.refine_recoveries(&mut ancestry, &current, (&url, &moves), &recoveries)).await?;
-        let recovered =
-            recoveries.into_iter().filter(RecoveryJob::has_founded).map(|it| it.backup.archive).collect();
-        Ok(HubLog {
+        let closing = recoveries.iter().filter(|it| it.has_founded());
+        let mut log = HubLog {
             service: self,
             meter,
             url,
@@ -168,44 +168,12 @@ impl BackupService {
             current,
             unread_source,
             moves,
-            recovered,
-            uncertain,
-        })
-    }
-
-    /// Sets what each recovery has really kept of its parent archive. Returns what is unknown of those before `current`.
-    async fn refine_recoveries(
-        &self,
-        ancestry: &mut Ancestry,
-        current: &str,
-        (url, moves): (&str, &Moves),
-        recoveries: &[RecoveryJob],
-    ) -> Result<Vec<Uncertain>, OperationError> {
-        let (own, mut uncertain) = (ancestry.leading_to(current), Vec::new());
-        for Record { archive: child, parent, recovered, tails, .. } in &mut ancestry.0 {
-            let jobs = || recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == *parent);
-            if jobs().map(RecoveryJob::loss).max() == Some(Loss::Impossible) {
-                recovered.clear();
-            }
-            for (&partition, index) in recovered {
-                let Some(last) = tails.get(&partition).filter(|last| *index < last.index) else { continue };
-                let url = moves.locations.get(parent).map_or(url, String::as_str);
-                let archive = match self.stores.bucket(url)?.open(parent).await {
-                    Err(error) if error.is_damage() => continue,
-                    opened => opened?.0,
-                };
-                let (certain, possible) = Box::pin(kept_through(&archive, partition, *index, *last)).await?;
-                *index = certain;
-                if certain < possible && own.iter().any(|it| it.archive == *child) {
-                    uncertain.push(Uncertain {
-                        archive: archive.id,
-                        partition,
-                        indexes: certain + 1..=possible,
-                    });
-                }
-            }
-        }
-        Ok(uncertain)
+            continuations: Mutex::default(),
+            recovered: closing.map(|it| it.backup.archive.clone()).collect(),
+            uncertain: Vec::new(),
+        };
+        Box::pin(log.refine_recoveries(&recoveries)).await?;
+        Ok(log)
     }
 
     /// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
@@ -265,6 +233,34 @@ async fn cut(archive: &Archive, at: Option<Timestamp>) -> Result<Option<archive:
 }
 
 impl HubLog<'_> {
+    /// Sets what each recovery has really kept of its parent archive, and notes what is unknown of the hub's own.
+    async fn refine_recoveries(&mut self, recoveries: &[RecoveryJob]) -> Result<(), OperationError> {
+        let own = self.ancestry.leading_to(&self.current);
+        for at in 0..self.ancestry.0.len() {
+            let Record { archive: child, parent, mut recovered, mut tails, .. } = self.ancestry.0[at].clone();
+            let jobs = recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == parent);
+            if jobs.map(RecoveryJob::loss).max() == Some(Loss::Impossible) {
+                recovered.clear();
+            }
+            tails.retain(|partition, last| recovered.get(partition).is_some_and(|it| *it < last.index));
+            if !tails.is_empty()
+                && let Ok((archive, _)) = self.open(&parent).await?
+            {
+                for (partition, last) in tails {
+                    let kept = kept_through(&archive, partition, recovered[&partition], last);
+                    let (certain, possible) = Box::pin(kept).await?;
+                    recovered.insert(partition, certain);
+                    if certain < possible && own.iter().any(|it| it.archive == child) {
+                        let indexes = certain + 1..=possible;
+                        self.uncertain.push(Uncertain { archive: parent.clone(), partition, indexes });
+                    }
+                }
+            }
+            self.ancestry.0[at].recovered = recovered;
+        }
+        Ok(())
+    }
+
     /// Why the hub may contain requests of an archive although no record says so. A replay would repeat them.
     pub(super) fn unknown_overlap(&self, archive: &str) -> Option<String> {
         let why = self.unread_source.as_ref()?;
@@ -380,12 +376,18 @@ impl HubLog<'_> {
 
     /// The archive from which the backup has moved to `arrival`, if the stores show that no entry is missing between them.
     async fn predecessor(&self, arrival: &str) -> Option<Archive> {
+        let known = || self.continuations.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(earlier) = known().get(arrival) {
+            return Some(earlier.clone());
+        }
         let check = async {
             let (earlier, _) = self.open(self.moves.arrivals.get(arrival)?).await.ok()?.ok()?;
             let (later, _) = self.open(arrival).await.ok()?.ok()?;
             is_continuation(&earlier, &later).await.ok()?.then_some(earlier)
         };
-        tokio::time::timeout(CONTINUATION_WAIT, Box::pin(check)).await.ok()?
+        let earlier = tokio::time::timeout(CONTINUATION_WAIT, Box::pin(check)).await.ok()??;
+        known().insert(arrival.to_owned(), earlier.clone());
+        Some(earlier)
     }
 
     /// The [predecessors](Self::predecessor) of an archive, newest first, as far as one that has a restore point.
@@ -404,6 +406,11 @@ impl HubLog<'_> {
     /// The archive that a move has started after this one.
     pub(super) fn successor(&self, archive: &str) -> Option<&String> {
         self.moves.arrivals.iter().find(|(_, left)| *left == archive).map(|(arrival, _)| arrival)
+    }
+
+    /// See [`Ancestry::rolled_back`]. A branch that was rolled back includes its moves.
+    pub(super) fn rolled_back(&self, unused: &[String]) -> Option<Vec<Span>> {
+        self.ancestry.rolled_back(&self.current, unused).map(|it| self.with_successors(it))
     }
 
     /// Adds the archives in which the spans that reach their end continue, unless the hub descends from them.

@@ -155,7 +155,7 @@ impl BackupService {
             }
             vec![Span::rest(archive, reach(&kept, archive))]
         } else {
-            log.ancestry.rolled_back(&log.current, &[]).map(|it| log.with_successors(it)).ok_or_else(|| {
+            log.rolled_back(&[]).ok_or_else(|| {
                 OperationError::RestoreRefused(format!(
                     "task hub {hub:?} was not restored from a backup or resumed after data loss; pass --since to choose the window"
                 ))
@@ -190,7 +190,7 @@ impl BackupService {
             let (scan, mut coverage) = log.read(&spans, request.until, scan).await?;
             coverage.unknown.extend(skipped);
             unused.extend_from_slice(&coverage.unused);
-            match log.ancestry.rolled_back(&log.current, &unused).map(|it| log.with_successors(it)) {
+            match log.rolled_back(&unused) {
                 Some(wider) if request.is_default_window() && wider != *window => *window = wider,
                 Some(_) | None => return Ok((scan, coverage)),
             }

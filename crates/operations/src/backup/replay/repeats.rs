@@ -10,7 +10,7 @@ use engine::limits::REQUEST_WINDOW_SECONDS;
 use engine::time::Timestamp;
 use procedures::OperationError;
 
-use super::ancestry::Span;
+use super::ancestry::{Span, preceding};
 use super::log::HubLog;
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
@@ -38,15 +38,13 @@ impl BackupService {
         let mut gap = Box::pin(self.mark_seen(own, &recent, pending(found), options)).await?;
         // The older spans come separately, so that a former store that fails takes nothing from the result so far.
         let branches = found.iter().filter(|it| it.is_pending()).map(|it| it.archive.as_str()).collect();
-        let older = own.ancestry.since_branching(&own.current, &recent, &branches);
-        if older != recent {
-            gap = Box::pin(self.mark_seen(own, &older, pending(found), options)).await?.or(gap);
-        }
+        let older = preceding(own.ancestry.since_branching(&own.current, &branches), &recent);
+        gap = Box::pin(self.mark_seen(own, &older, pending(found), options)).await?.or(gap);
         // Only the state before a request shows that it was a retry, whose original may be a little older.
         let unverified =
             Vec::from_iter(pending(found).into_iter().filter(|it| it.original != Outcome::Applied));
         if let Some(first) = unverified.first() {
-            let (spans, _) = own.kept_since(first.at.minus(KEY_LIFETIME)).await?;
+            let spans = preceding(own.kept_since(first.at.minus(KEY_LIFETIME)).await?.0, &recent);
             gap = Box::pin(self.mark_seen(own, &spans, unverified, options)).await?.or(gap);
         }
         let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
