@@ -103,7 +103,9 @@ async fn show(State(app): State<App>, NumberPath(id): NumberPath) -> Result<Json
     let job = found
         .ok_or_else(|| Problem::new(&codes::RECOVERY_NOT_FOUND, format!("there is no recovery {id}")))?;
     let missed = recovery::missed(app.backup()?.stores(), &job).await?;
-    Ok(JsonBody(Recovery { missed, ..recovery::receipt(&job, &node.last_known_layout()) }))
+    let mut receipt = recovery::receipt(&job, &node.last_known_layout());
+    let next = app.backup()?.remaining_freeze(&job).await.or(receipt.next.take());
+    Ok(JsonBody(Recovery { next, missed, ..receipt }))
 }
 
 async fn receipts(app: &App) -> Result<Vec<Recovery>, Problem> {

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use archive::link::frozen_by;
 use engine::catalog::backup::{Origin, RestoreJob};
-use engine::catalog::recovery::RecoveryJob;
+use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::catalog::{AdminOp, HubView};
-use engine::partition::maintenance::{FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation};
+use engine::partition::maintenance::{
+    FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation, forked_archive,
+};
 use futures_util::future::BoxFuture;
 use node::Hub;
 use node::catalog::access::audit_event;
@@ -16,6 +18,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::history::{Blocker, Ownership, SourceCheck, fork_error};
+use super::manage::{self, HubBackup};
 use super::{BackupService, require_cluster_version};
 
 /// How long a leader has to report its voters.
@@ -149,6 +152,29 @@ impl BackupService {
                 hub.maintain_all(&Operation::Thaw(reason.clone())).await?;
             }
             Ok(())
+        })
+    }
+
+    /// The next step if the hub of a finished recovery is still frozen, which the recovery cannot change.
+    pub fn remaining_freeze<'a>(&'a self, job: &'a RecoveryJob) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async move {
+            let name = &job.name;
+            if job.stage() != RecoveryStage::Done {
+                return None;
+            }
+            let HubBackup { view, freezes, .. } = manage::status(&self.node, name).await.ok()?;
+            let next = if view.id.0 != job.hub {
+                return None;
+            } else if freezes.contains(FROZEN_SUPERSEDED) {
+                self.locate_owner(&view).await
+            } else if freezes.iter().any(|it| forked_archive(it).is_some()) {
+                format!("see `outlast backup status {name}`")
+            } else if freezes.contains(FROZEN_MANUALLY) || freezes.contains(FROZEN_RESTORED) {
+                format!("run `outlast hub thaw {name}`")
+            } else {
+                return None;
+            };
+            Some(format!("the task hub is still frozen: {next}"))
         })
     }
 

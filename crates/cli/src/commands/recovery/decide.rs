@@ -80,7 +80,7 @@ impl Decide {
                 receipts::print(&receipts::wait(&client, job.id, global).await?, global).await
             }
             (DataLossDecision::Keep, RecoveryStage::Done) => {
-                global.hint(&format!("recovery {} has already resumed task hub {name}", job.id));
+                global.hint(&format!("recovery {} of task hub {name} has already finished", job.id));
                 receipts::show(job.id, global).await
             }
             _ => {
