@@ -85,6 +85,8 @@ pub use workload::*;
 
 /// The value of the `schema` field in responses.
 pub const SCHEMA: u32 = 1;
+/// The value of a required time that is not known.
+pub const UNKNOWN_TIME: &str = "1970-01-01T00:00:00Z";
 
 /// Describes every client operation, so that a test can compare them with the server's routes.
 pub fn operations() -> Vec<Operation> {

@@ -199,7 +199,7 @@ pub struct FailoverPlan {
     pub owner_address: String,
     /// Time of its last heartbeat.
     pub owner_seen_at: Option<String>,
-    /// Writes after this time may be lost.
+    /// Writes after this time may be lost. The start of 1970 stands for an unknown time.
     pub complete_through: String,
     /// How long the failover waits for the owner's lease. Absent if there is none, so that attestation is required.
     pub lease_wait_ms: Option<u64>,

@@ -152,7 +152,11 @@ pub(crate) async fn failover(ctx: &Context<'_>) -> Result<Page> {
                 (fact("Task hub", &plan.hub))
                 (fact("Owner", &or(&plan.owner_address, "Unknown")))
                 (fact("Last heartbeat", &seen))
-                (fact("May lose", &format!("Writes after {}", exact(&plan.complete_through))))
+                @if plan.complete_through == api::UNKNOWN_TIME {
+                    (fact("May lose", &"Unknown"))
+                } @else {
+                    (fact("May lose", &format!("Writes after {}", exact(&plan.complete_through))))
+                }
                 @if let Some(wait) = plan.lease_wait_ms { (fact("Wait for the lease", &millis(wait))) }
             }
             ul { @for warning in &plan.warnings { li { (view::prose(warning)) } } }

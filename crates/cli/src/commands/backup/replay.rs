@@ -167,7 +167,7 @@ fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Fail
     omissions::print(&title, &unsupported, global)?;
     omissions::print("Incomplete: the backup does not account for every request", &receipt.unknown, global)?;
     receipt.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
-    if receipt.unknown.is_empty() {
+    if receipt.unknown.is_empty() && receipt.archived_through != api::UNKNOWN_TIME {
         global.hint(&format!("the replay window is complete through {}", receipt.archived_through));
     }
     if receipt.other_kinds > 0 {

@@ -125,13 +125,14 @@ fn text(plan: &FailoverPlan) -> String {
         .lease_wait_ms
         .map(|wait| format!("It waits {} for the owner's lease.", status::seconds(Some(wait))));
     let warnings = lease.iter().chain(&plan.warnings).map(|warning| format!("- {}\n", cell::plain(warning)));
+    let through = Some(&*plan.complete_through).filter(|it| *it != api::UNKNOWN_TIME);
     format!(
         "Plan {}: fail {} over to this cluster\nOwner: {} (last heartbeat: {})\nWrites after {} may be lost.\n{}\n",
         cell::plain(&plan.plan),
         cell::plain(&plan.hub),
         cell::plain(&plan.owner_address),
         cell::plain(&plan.owner_seen_at),
-        cell::plain(&plan.complete_through),
+        cell::plain(&through.unwrap_or("an unknown time")),
         Vec::from_iter(warnings).concat()
     )
 }

@@ -123,7 +123,7 @@ pub(super) fn plan_of(link: &Link, source: &str, cut: &StandbyCut, seen: Option<
     let mut warnings =
         vec!["Activities whose results are lost run again, and overdue timers fire.".to_owned()];
     if report::known(cut.complete_through()).is_none() {
-        let cause = "The owner's clock is unreliable, so the age of this copy is unknown and shown as 1970.";
+        let cause = "The owner's clock is unreliable, so the age of this copy is unknown.";
         warnings.push(format!("{cause} The failover keeps every write that the standby has received."));
     }
     FailoverPlan {
