@@ -90,7 +90,7 @@ impl Link {
                     false => failed,
                 })?;
                 if was_owner {
-                    global.hint(&format!("another cluster has taken over. Writes that it lacks remain here in a soft-deleted hub {name}-retired-N, which `outlast hub list` shows"));
+                    global.hint(&format!("another cluster has taken over. Writes that it lacks remain here in a deleted hub; `outlast hub list` shows it as {name:.44}-retired-NUMBER"));
                 }
                 status::print_link(
                     &if no_wait { link } else { until_ready(&client, &name, global).await? },

@@ -20,6 +20,7 @@ use runtime::observe::codes;
 
 use super::host::refuse_fork;
 use super::relocation::MOVES_MAX;
+use super::report::retired_copy;
 use super::{refused, with_remedy};
 use crate::backup::BackupService;
 use crate::backup::manage::archive_barrier;
@@ -112,10 +113,7 @@ impl BackupService {
         if !loss.note.is_empty() {
             // The copy that has written the archive may still report.
             refuse_fork(&hub.maintenance_of_all().await?)?;
-            loss.note += &format!(
-                "The old owner keeps its data in a deleted hub {:.44}-retired-N, which `outlast hub undelete` makes readable. ",
-                view.name
-            );
+            loss.note += &format!("{} Undelete it to read it. ", retired_copy(&view.name));
         }
         if !queued.unchecked.is_empty() {
             loss.note += &format!(

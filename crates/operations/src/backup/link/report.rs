@@ -34,6 +34,14 @@ pub(super) fn known(through: Timestamp) -> Option<Timestamp> {
     Some(through).filter(|at| *at > Timestamp::ZERO)
 }
 
+/// Says where an old owner has its state. Only that cluster knows the whole name.
+pub(super) fn retired_copy(hub: &str) -> String {
+    format!(
+        "An old owner that has stepped down keeps its state as a deleted hub; `outlast hub list` there shows it as \
+         {hub:.44}-retired-NUMBER."
+    )
+}
+
 /// The time of a cut, for a sentence.
 pub(super) fn show_through(cut: &StandbyCut) -> String {
     known(cut.complete_through()).map_or_else(|| "an unknown time".to_owned(), show_time)
@@ -325,7 +333,7 @@ impl BackupService {
             let mut receipt =
                 LinkReceipt { partitions: partitions(&transfer.cut), ..summary(&link, transfer) };
             let url = transfer.location(&link.row.url);
-            let retired = format!("An old owner that has stepped down keeps its state as {hub}-retired-N.");
+            let retired = retired_copy(hub);
             let requests = match transfer.reported() {
                 Some(0) => Vec::new(),
                 Some(_) => {
