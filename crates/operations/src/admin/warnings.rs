@@ -59,7 +59,7 @@ pub fn degraded(warnings: &[Warning]) -> Vec<Degraded> {
 /// Warns about work that makes no progress and about the workers that could take it. These affect health.
 pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
     let HubDiagnosis { name, report, .. } = diagnosis;
-    let untaken = largest(report.untaken.clone(), |queue| queue.waiting, |queue| no_worker(name, queue));
+    let untaken = largest(report.untaken.clone(), |queue| queue.waiting, |queue| no_worker(diagnosis, queue));
     let unresponsive = report.unresponsive.iter().take(NAMES_MAX).map(|(worker, time)| {
         let detail = format!("hub {name}: worker {worker} has not responded for {}", span(*time));
         warning(&codes::WORKER_UNRESPONSIVE, detail)
@@ -98,9 +98,11 @@ fn largest<T>(mut all: Vec<T>, items: impl Fn(&T) -> usize, warn: impl Fn(&T) ->
     shown
 }
 
-fn no_worker(hub: &str, queue: &Queue) -> Warning {
+fn no_worker(HubDiagnosis { name, report, .. }: &HubDiagnosis, queue: &Queue) -> Warning {
     let what = work_of(queue.waiting, queue.kind, &queue.name, &queue.version);
-    warning(&codes::NO_WORKER, format!("hub {hub}: no worker handles {what}"))
+    let refused = format!("; workers of another app are refused ({})", codes::WORKER_OF_ANOTHER_APP.id);
+    let cause = if report.refused.is_empty() { "" } else { &refused };
+    warning(&codes::NO_WORKER, format!("hub {name}: no worker handles {what}{cause}"))
 }
 
 fn abandoned_items(hub: &str, returned: &AbandonedItem) -> Warning {

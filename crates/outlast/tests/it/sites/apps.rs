@@ -64,6 +64,7 @@ fn worker_of_another_app_is_rejected_with_a_visible_reason() {
     assert_eq!(standing(&"laptop".into()), Some("refused".into()), "{hub}");
     let status = server.run_json(&["status"]).to_string();
     assert!(status.contains("OL-3012"), "{status}");
+    server.poll_json(&["health", "show"], |it| it.to_string().contains("another app are refused (OL-3012)"));
 
     let shop = worker(&server, &["shop"]);
     has_ended(&server, "b");
