@@ -34,6 +34,13 @@ fn reply_to_start(state: &State, id: LogId, start: &StartOrchestration) -> Loade
             Ok(Some(Reply::Started { by: it.begun(), instance: it.id }))
         }
         Some(it) if it.begun().index < id.index => Ok(Some(Reply::Refused(Refusal::InstanceExists))),
-        Some(_) | None => state.answered(&RequestId::of_start(&start.execution), None),
+        Some(_) | None => {
+            // A caller may have chosen the same execution id for an earlier start, or for another instance.
+            let is_own = |reply: &Reply| {
+                let Reply::Started { instance, by } = reply else { return false };
+                instance.as_str() == start.instance && by.index >= id.index
+            };
+            Ok(state.answered(&RequestId::of_start(&start.execution), None)?.filter(is_own))
+        }
     }
 }

@@ -54,6 +54,8 @@ fn a_later_state_shows_replies_until_they_expire() {
         (start("b", "3", false), ["accepted", "unknown"]),
         (start("b", "4", false), ["unknown", "unknown"]),
         (start("b", "5", true), ["accepted", "accepted"]),
+        (start("d", "3", false), ["unknown", "unknown"]),
+        (start("d", "7", true), ["accepted", "accepted"]),
         (raise("c", "key:y", 0), ["refused", "unknown"]),
     ]
     .into_iter()
