@@ -10,7 +10,7 @@ use archive::writer::{needs_run, next_segment};
 use bytes::Bytes;
 use engine::catalog::recovery::RecoveryJob;
 use engine::id::LogId;
-use engine::partition::command::{Command, Moment};
+use engine::partition::command::{Command, Moment, RequestId};
 use engine::partition::maintenance::{self, EntryHeader, Maintenance, Operation};
 use engine::time::Timestamp;
 use prost::Message;
@@ -237,6 +237,7 @@ impl Partition {
             if is_refused {
                 refuse(tickets, &Unavailable::Frozen, outputs);
             }
+            self.keep_reply(request);
             return Ok(!is_refused);
         };
         command.digest = Some(
@@ -256,6 +257,18 @@ impl Partition {
             leader.is_frozen = true;
         }
         Ok(true)
+    }
+
+    /// Gives an id to a request that no archived snapshot precedes, so that the next one holds its reply for a replay.
+    fn keep_reply(&self, request: &mut Request) {
+        let Some(state) = self.retained.state.as_ref().filter(|it| it.is_archiving()) else { return };
+        if state.progress.snapshot < state.progress.run.max(1)
+            && let Request::Partition(command) = request
+            && let Some(id @ None) = command.request_mut()
+        {
+            let (term, counter) = (self.group.term(), self.group.last().index + 1);
+            *id = Some(RequestId { source: format!("term:{term}"), counter });
+        }
     }
 
     pub(super) fn is_frozen_by_recovery(&self) -> bool {

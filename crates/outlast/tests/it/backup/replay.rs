@@ -189,15 +189,23 @@ fn the_former_location_has_the_state_for_requests_before_the_first_snapshot() {
     assert_eq!((field(&receipt["commands"], "id"), &receipt["warnings"]), (vec!["early".into()], &json!([])));
 }
 
+/// Whether the hub has accepted an event for the instance `early`.
+fn raise_without_key(server: &Server, name: &str) -> bool {
+    let response = server.request("POST", &format!("/api/v1/hubs/orders/instances/early/events/{name}"));
+    assert!(matches!(&response[9..12], "200" | "404"), "{response}");
+    &response[9..12] == "200"
+}
+
 /// Restores the hub, and sends it four requests before its new archive has a snapshot. Two are refused.
 fn request_before_the_first_snapshot(server: &Server, bucket: &Bucket) -> String {
     let first = back_up(server, 1, "s3://bucket");
     bucket.deny("data", &["put", "/pages/"]);
     replace(server, &first);
     refused(server, "--hub orders instance start unhandled --id first", "exists");
-    refused(server, "--hub orders instance raise early refused", "early");
+    // The CLI would add an idempotency key.
+    assert!(!raise_without_key(server, "refused"));
     start(server, "orders", "early");
-    run(server, "--hub orders instance raise early accepted");
+    assert!(raise_without_key(server, "accepted"));
     first
 }
 
