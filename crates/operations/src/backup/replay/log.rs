@@ -94,13 +94,16 @@ pub(in crate::backup) struct HubLog<'a> {
     continuations: Mutex<BTreeMap<String, Archive>>,
     /// The archives that a recovery has closed.
     recovered: Vec<String>,
-    /// The archived entries that a recovery in the hub's past may or may not have kept.
+    /// The archived entries that a recovery may or may not have kept.
     pub(super) uncertain: Vec<Uncertain>,
 }
 
 /// Entries of one partition in an archive.
+#[derive(Clone)]
 pub(super) struct Uncertain {
     pub(super) archive: String,
+    /// The archive that the recovery has started.
+    pub(super) child: String,
     pub(super) partition: u32,
     pub(super) indexes: RangeInclusive<u64>,
 }
@@ -233,9 +236,8 @@ async fn cut(archive: &Archive, at: Option<Timestamp>) -> Result<Option<archive:
 }
 
 impl HubLog<'_> {
-    /// Sets what each recovery has really kept of its parent archive, and notes what is unknown of the hub's own.
+    /// Sets what each recovery has really kept of its parent archive, and notes what is unknown.
     async fn refine_recoveries(&mut self, recoveries: &[RecoveryJob]) -> Result<(), OperationError> {
-        let own = self.ancestry.leading_to(&self.current);
         for at in 0..self.ancestry.0.len() {
             let Record { archive: child, parent, mut recovered, mut tails, .. } = self.ancestry.0[at].clone();
             let jobs = recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == parent);
@@ -244,16 +246,14 @@ impl HubLog<'_> {
             }
             tails.retain(|partition, last| recovered.get(partition).is_some_and(|it| *it < last.index));
             if !tails.is_empty()
-                && let Ok((archive, _)) = self.open(&parent).await?
+                && let Ok((archive, _)) = self.open_in(self.location(&parent), &parent).await?
             {
                 for (partition, last) in tails {
                     let kept = kept_through(&archive, partition, recovered[&partition], last);
                     let (certain, possible) = Box::pin(kept).await?;
                     recovered.insert(partition, certain);
-                    if certain < possible && own.iter().any(|it| it.archive == child) {
-                        let indexes = certain + 1..=possible;
-                        self.uncertain.push(Uncertain { archive: parent.clone(), partition, indexes });
-                    }
+                    let (archive, child, indexes) = (parent.clone(), child.clone(), certain + 1..=possible);
+                    self.uncertain.push(Uncertain { archive, child, partition, indexes });
                 }
             }
             self.ancestry.0[at].recovered = recovered;
@@ -272,16 +272,27 @@ impl HubLog<'_> {
         })
     }
 
+    fn location(&self, archive: &str) -> &str {
+        self.moves.locations.get(archive).unwrap_or(&self.url)
+    }
+
     /// An archive and its start time. The inner error says that it has expired or is damaged.
-    async fn open(&self, id: &str) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
-        let url = self.moves.locations.get(id).unwrap_or(&self.url);
-        let mut opened = self.service.stores.bucket(url)?.open(id).await;
-        if let (Err(Error::Missing(_)), Some(origin)) = (&opened, origin_with(&self.hubs, id)) {
-            opened = self.service.stores.bucket(&origin.url)?.open(id).await;
-        }
-        match opened {
+    async fn open_in(
+        &self,
+        url: &str,
+        id: &str,
+    ) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
+        match self.service.stores.bucket(url)?.open(id).await {
             Err(error) if !error.is_damage() => Err(error.into()),
             opened => Ok(opened.map(|(archive, descriptor)| (archive, descriptor.started.into()))),
+        }
+    }
+
+    /// The same in the archive's own location, or else in that from which it was restored.
+    async fn open(&self, id: &str) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
+        match (self.open_in(self.location(id), id).await?, origin_with(&self.hubs, id)) {
+            (Err(Error::Missing(_)), Some(origin)) => self.open_in(&origin.url, id).await,
+            (opened, _) => Ok(opened),
         }
     }
 

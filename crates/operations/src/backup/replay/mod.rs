@@ -71,6 +71,7 @@ impl BackupService {
             if options.into.is_some() || selector.from.is_some() {
                 let own = other.insert(Box::pin(self.hub_log(&target.name, None, &meter)).await?);
                 own.ancestry.0.extend(log.ancestry.0.iter().cloned());
+                own.uncertain.extend(log.uncertain.iter().cloned());
             }
             let own = other.as_ref().unwrap_or(&log);
             let kept = own.ancestry.leading_to(&own.current);

@@ -80,10 +80,12 @@ fn pending(found: &mut [Found]) -> Vec<&mut Found> {
 }
 
 fn refuse_uncertain(own: &HubLog<'_>, found: &mut [Found]) {
+    let kept = own.ancestry.leading_to(&own.current);
+    let inherited =
+        Vec::from_iter(own.uncertain.iter().filter(|it| kept.iter().any(|span| span.archive == it.child)));
     for command in pending(found) {
         let (archive, (partition, index)) = (&command.archive, command.entry);
-        let mut ranges =
-            own.uncertain.iter().filter(|it| it.archive == *archive && it.partition == partition);
+        let mut ranges = inherited.iter().filter(|it| it.archive == *archive && it.partition == partition);
         if ranges.any(|it| it.indexes.contains(&index)) {
             command.refuse("a recovery may have kept it");
         }
