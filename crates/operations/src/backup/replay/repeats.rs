@@ -61,7 +61,8 @@ impl BackupService {
         options: &ReplayRequest,
     ) -> Result<Option<String>, OperationError> {
         let keys = commands.iter().map(|it| (it.key, None)).collect();
-        let (Tally { keys, .. }, mut coverage) = own.read(spans, None, Tally { keys, requests: 0 }).await?;
+        let (Tally { keys, attempts, .. }, mut coverage) =
+            own.read(spans, None, Tally { keys, ..Tally::default() }).await?;
         let remembered = self.keys_remembered_since();
         for command in commands {
             command.listed.outcome = match keys.get(&command.key).copied().flatten() {
@@ -70,6 +71,10 @@ impl BackupService {
                 Some(_) => ReplayOutcome::Present,
                 None => ReplayOutcome::Pending,
             };
+            // A recent attempt needs no decision, because the hub would repeat its answer.
+            if command.is_pending() && attempts.get(&command.key).is_some_and(|at| *at <= remembered) {
+                command.refuse("no snapshot shows whether the hub accepted an earlier attempt");
+            }
         }
         Ok(coverage.unknown.pop().map(|it| it.problem))
     }

@@ -266,6 +266,21 @@ impl Visitor for Scan {
 pub(super) struct Tally {
     pub(super) requests: u64,
     pub(super) keys: BTreeMap<Key, Option<Timestamp>>,
+    /// When those keys were first used with an unknown outcome.
+    pub(super) attempts: BTreeMap<Key, Timestamp>,
+}
+
+impl Tally {
+    fn note(&mut self, command: &mut Command, outcome: Outcome, at: Timestamp) {
+        let Some(key) = key_of(command) else { return };
+        match self.keys.get_mut(&key) {
+            Some(_) if outcome == Outcome::Unknown => {
+                self.attempts.entry(key).or_insert(at);
+            }
+            Some(time) => *time = Some(at).max(*time),
+            None => {}
+        }
+    }
 }
 
 impl Visitor for Tally {
@@ -279,16 +294,12 @@ impl Visitor for Tally {
             if let Some(mut command) = logged.entry.command.filter(|_| outcome != Outcome::NoEffect) {
                 let request = client_request((logged.partition, logged.id.index), at, &command);
                 self.requests += u64::from(request.is_some());
-                if let Some(time) = key_of(&mut command).and_then(|key| self.keys.get_mut(&key)) {
-                    *time = Some(at);
-                }
+                self.note(&mut command, outcome, at);
                 if let (Some(request), Some(id)) =
                     (request.filter(|_| !self.keys.is_empty()), command.request_mut())
                 {
                     *id = Some(replay_id(logged.archive, &request.position));
-                    if let Some(time) = key_of(&mut command).and_then(|key| self.keys.get_mut(&key)) {
-                        time.get_or_insert(Timestamp::ZERO);
-                    }
+                    self.note(&mut command, outcome, Timestamp::ZERO);
                 }
             }
             Ok(())

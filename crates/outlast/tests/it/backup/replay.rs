@@ -242,6 +242,24 @@ fn a_replay_is_incomplete_if_no_snapshot_shows_which_requests_were_refused() {
 }
 
 #[test]
+fn a_refused_replay_before_the_first_snapshot_never_counts_as_applied() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = clocks::start_at(&bucket, &scratch, "+0");
+    let first = back_up(&server, 1, "s3://bucket");
+    start(&server, "orders", "early");
+    assert!(raise_without_key(&server, "paid"));
+    run(&server, &format!("hub restore orders --at {first} --replace --no-preview --yes"));
+    bucket.deny("data", &["put", "/pages/"]);
+    run(&server, "hub thaw orders --yes");
+    let events = "backup replay orders --kind raise";
+    refused(&server, &format!("{events} --yes"), "the instance does not exist");
+    refused(&server, &format!("{events} --yes"), "the instance does not exist");
+
+    clocks::set_clock(&scratch, "+3600");
+    refused(&server, &format!("{events} --yes"), "accepted an earlier attempt");
+}
+
+#[test]
 fn a_replay_is_incomplete_if_the_former_location_has_refused_the_last_requests() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let server = start_on(&bucket, &scratch, "data", FREQUENT);
