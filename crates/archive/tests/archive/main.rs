@@ -11,6 +11,7 @@ mod history;
 mod link_fences;
 mod link_records;
 mod locations;
+mod moves;
 mod restore_points;
 mod standby;
 mod support;

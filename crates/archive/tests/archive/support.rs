@@ -127,7 +127,7 @@ pub(crate) fn segment_path(partition: u32, first: u64) -> String {
     format!("data/a/1/{partition}/log/{first:020}")
 }
 
-fn disk() -> Arc<dyn Disk> {
+pub(crate) fn disk() -> Arc<dyn Disk> {
     Arc::new(SimDisk::new(1))
 }
 

@@ -11,7 +11,7 @@ use engine::time::Timestamp;
 use procedures::OperationError;
 
 use super::ancestry::{Span, preceding};
-use super::log::HubLog;
+use super::log::{HubLog, Uncertain};
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
 
@@ -31,7 +31,7 @@ impl BackupService {
         found: &mut [Found],
         options: &ReplayRequest,
     ) -> Result<(), OperationError> {
-        refuse_uncertain(own, found);
+        refuse_uncertain(&own.uncertain, &own.ancestry.leading_to(&own.current), found);
         let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(()) };
         self.stores.archive_of(target)?;
         let (recent, began) = own.kept_since(since).await?;
@@ -84,15 +84,50 @@ fn pending(found: &mut [Found]) -> Vec<&mut Found> {
     found.iter_mut().filter(|it| it.is_pending()).collect()
 }
 
-fn refuse_uncertain(own: &HubLog<'_>, found: &mut [Found]) {
-    let kept = own.ancestry.leading_to(&own.current);
+/// Refuses the commands that a recovery on the way to the receiving hub, which descends from `kept`, may have kept.
+fn refuse_uncertain(uncertain: &[Uncertain], kept: &[Span], found: &mut [Found]) {
     let inherited =
-        Vec::from_iter(own.uncertain.iter().filter(|it| kept.iter().any(|span| span.archive == it.child)));
+        Vec::from_iter(uncertain.iter().filter(|it| kept.iter().any(|span| span.archive == it.child)));
     for command in pending(found) {
         let (archive, (partition, index)) = (&command.archive, command.entry);
         let mut ranges = inherited.iter().filter(|it| it.archive == *archive && it.partition == partition);
         if ranges.any(|it| it.indexes.contains(&index)) {
             command.refuse("a recovery may have kept it");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{ReplayKind, ReplayedCommand};
+    use engine::id::InstanceId;
+
+    use super::super::ancestry::Bound;
+    use super::*;
+
+    fn start_at(archive: &str, entry: (u32, u64)) -> Found {
+        let listed = ReplayedCommand {
+            position: format!("{}.{}", entry.0, entry.1),
+            at: String::new(),
+            kind: ReplayKind::Start,
+            id: "order".to_owned(),
+            name: String::new(),
+            outcome: ReplayOutcome::Pending,
+            error: None,
+        };
+        let (archive, id) = (archive.to_owned(), InstanceId::parse("order").unwrap());
+        let (at, original) = (Timestamp::ZERO, Outcome::Applied);
+        Found { archive, entry, at, id, key: [0; 32], original, spooled: (0, 0), listed }
+    }
+
+    #[test]
+    fn only_a_descendant_of_a_recovery_refuses_its_uncertain_tail() {
+        let tail = [Uncertain { archive: "a".into(), child: "b".into(), partition: 1, indexes: 5..=6 }];
+        for (last, expected) in [("b", [false, true, true, true]), ("restored-earlier", [true; 4])] {
+            let mut found =
+                [("a", (1, 6)), ("a", (1, 7)), ("a", (0, 6)), ("b", (1, 6))].map(|it| start_at(it.0, it.1));
+            refuse_uncertain(&tail, &["a", last].map(|it| Span::rest(it, Bound::START)), &mut found);
+            assert_eq!(found.map(|it| it.is_pending()), expected);
         }
     }
 }
