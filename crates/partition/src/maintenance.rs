@@ -265,9 +265,11 @@ impl Partition {
         if state.progress.snapshot < state.progress.run.max(1)
             && let Request::Partition(command) = request
             && let Some(id @ None) = command.request_mut()
+            && let Machine::Partition { id: partition, .. } = self.machine
         {
-            let (term, counter) = (self.group.term(), self.group.last().index + 1);
-            *id = Some(RequestId { source: format!("term:{term}"), counter });
+            // A replay compares the ids of all partitions and archives.
+            let source = format!("log:{}:{}", state.config.archive, partition.0);
+            *id = Some(RequestId { source, counter: self.group.last().index + 1 });
         }
     }
 

@@ -37,9 +37,10 @@ const NAMED_MAX: usize = 20;
 pub(super) type Key = [u8; 32];
 
 fn key_of(command: &mut Command) -> Option<Key> {
-    let fingerprint = command.fingerprint();
+    // Each partition deduplicates on its own, so requests for different instances may share an id.
+    let content = format!("{:?} {:?}", command.fingerprint(), describe(command).map(|it| it.1));
     let RequestId { source, counter } = command.request_mut()?.as_ref()?;
-    Some(blake3::hash(format!("{counter} {fingerprint:?} {source}").as_bytes()).into())
+    Some(blake3::hash(format!("{counter} {content} {source}").as_bytes()).into())
 }
 
 /// The id with which a replay sends a request that has no key of its own.

@@ -189,9 +189,9 @@ fn the_former_location_has_the_state_for_requests_before_the_first_snapshot() {
     assert_eq!((field(&receipt["commands"], "id"), &receipt["warnings"]), (vec!["early".into()], &json!([])));
 }
 
-/// Whether the hub has accepted an event for the instance `early`.
-fn raise_without_key(server: &Server, name: &str) -> bool {
-    let response = server.request("POST", &format!("/api/v1/hubs/orders/instances/early/events/{name}"));
+/// Whether the hub has accepted the event.
+fn raise_without_key(server: &Server, id: &str, name: &str) -> bool {
+    let response = server.request("POST", &format!("/api/v1/hubs/orders/instances/{id}/events/{name}"));
     assert!(matches!(&response[9..12], "200" | "404"), "{response}");
     &response[9..12] == "200"
 }
@@ -203,9 +203,9 @@ fn request_before_the_first_snapshot(server: &Server, bucket: &Bucket) -> String
     replace(server, &first);
     refused(server, "--hub orders instance start unhandled --id first", "exists");
     // The CLI would add an idempotency key.
-    assert!(!raise_without_key(server, "refused"));
+    assert!(!raise_without_key(server, "early", "refused"));
     start(server, "orders", "early");
-    assert!(raise_without_key(server, "accepted"));
+    assert!(raise_without_key(server, "early", "accepted"));
     first
 }
 
@@ -221,6 +221,26 @@ fn the_first_snapshot_shows_which_earlier_requests_were_refused() {
     let receipt = run(&server, "backup replay orders --yes");
     assert_eq!(field(&receipt["commands"], "name"), ["accepted", "unhandled"], "{receipt}");
     assert_eq!(field(&receipt["commands"], "outcome"), ["applied", "applied"]);
+}
+
+#[test]
+fn early_requests_at_the_same_index_of_other_partitions_and_archives_are_no_repeats() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", FREQUENT);
+    back_up(&server, 4, "s3://bucket");
+    let ids = Vec::from_iter((0..16).map(|it| format!("order-{it}")));
+    ids.iter().for_each(|id| start(&server, "orders", id));
+    let started = create(&server, "orders");
+    for _ in 0..2 {
+        bucket.deny("data", &["put", "/pages/"]);
+        replace(&server, &started);
+        assert!(ids.iter().all(|id| raise_without_key(&server, id, "paid")));
+        bucket.deny("data", &[]);
+        server.poll_json(&words("backup create orders"), |it| it["at"].is_string());
+    }
+    replace(&server, &started);
+    let receipt = run(&server, &format!("backup replay orders --since {started} --yes"));
+    assert_eq!(field(&receipt["commands"], "outcome"), ["applied"; 32], "{receipt}");
 }
 
 #[test]
@@ -247,7 +267,7 @@ fn a_refused_replay_before_the_first_snapshot_never_counts_as_applied() {
     let server = clocks::start_at(&bucket, &scratch, "+0");
     let first = back_up(&server, 1, "s3://bucket");
     start(&server, "orders", "early");
-    assert!(raise_without_key(&server, "paid"));
+    assert!(raise_without_key(&server, "early", "paid"));
     run(&server, &format!("hub restore orders --at {first} --replace --no-preview --yes"));
     bucket.deny("data", &["put", "/pages/"]);
     run(&server, "hub thaw orders --yes");
