@@ -136,6 +136,33 @@ fn replay_resubmits_the_requests_that_a_restore_rolled_back() {
 }
 
 #[test]
+fn a_replayed_purge_waits_for_its_termination_and_is_refused_without_it() {
+    let BackedUp { server, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
+    let (_worker, ids) = (worker(&server), ["a", "b", "c", "d"]);
+    for id in ids {
+        orders(&server, &format!("instance start order --id {id}"));
+        server.poll_json(&words(&format!("--hub orders instance show {id}")), |it| it["status"] == "running");
+    }
+    let running = create(&server, "orders");
+    for id in ids {
+        orders(&server, &format!("instance terminate {id} --yes"));
+        server.poll_json(&words(&format!("--hub orders instance show {id}")), |it| {
+            it["status"] == "terminated"
+        });
+        orders(&server, &format!("instance purge {id} --yes"));
+    }
+    run(&server, &format!("hub restore orders --at {running} --replace --no-preview --yes"));
+    run(&server, "hub thaw orders --yes");
+    // The worker has connected again.
+    orders(&server, "entity signal @counter@a add --data 5");
+    wait_for_counter(&server, 5);
+
+    refused(&server, "backup replay orders --kind purge --yes", "the instance has not ended");
+    run(&server, "backup replay orders --kind terminate --kind purge --yes");
+    assert_eq!(instances(&server, "orders"), ["first"]);
+}
+
+#[test]
 fn a_backup_problem_is_one_event_for_the_hub() {
     let BackedUp { server, store, scratch, .. } =
         BackedUp::start(4, settings([("OUTLAST_EVENTS__HUBS", "orders".to_owned())]));
