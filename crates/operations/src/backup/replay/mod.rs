@@ -11,6 +11,7 @@ mod repeats;
 mod scan;
 mod span_reader;
 mod submit;
+mod values;
 
 use std::sync::Arc;
 

@@ -10,12 +10,14 @@ use archive::link::LostRequest;
 use archive::stage::salvage::{LogScan, Outcome};
 use archive::stage::{Meter, StagedTable};
 use archive::{Archive, Error, show_time};
+use bytes::Bytes;
 use engine::catalog::backup::CutPoint;
 use engine::event::EventKind;
 use engine::id::{EntityId, InstanceId};
 use engine::partition::collections::{Kind, Operation, Verb};
 use engine::partition::command::{Command, DeleteEntity, Purge, RequestId};
 use engine::partition::schedules::command::Change;
+use engine::partition::view;
 use engine::payload::{self, Reference};
 use engine::time::Timestamp;
 use futures_util::future::{LocalBoxFuture, ready};
@@ -24,9 +26,9 @@ use runtime::observe::codes;
 
 use super::ancestry::Span;
 use super::submit::Spool;
+use super::values::LoggedValues;
 use super::{Logged, Replay, Visitor};
 use crate::backup::Scratch;
-use crate::backup::instance::staged_value;
 
 /// The other kinds stop, repeat or delete work, and are often the very mistake that a restore undid.
 const DEFAULT_KINDS: &[ReplayKind] = &[ReplayKind::Start, ReplayKind::Raise, ReplayKind::Signal];
@@ -101,6 +103,7 @@ pub(super) struct Scan {
     seen: BTreeMap<Key, String>,
     /// The instances that the replay would start.
     started: BTreeSet<String>,
+    values: LoggedValues,
     pub(super) spool: Spool,
     pub(super) found: Vec<Found>,
     pub(super) receipt: ReplayReceipt,
@@ -131,6 +134,7 @@ impl Scan {
             kept,
             seen: BTreeMap::new(),
             started: BTreeSet::new(),
+            values: LoggedValues::default(),
             spool,
             found: Vec::new(),
             receipt,
@@ -148,8 +152,12 @@ impl Scan {
     fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
         let (archive, partition, index) = (logged.archive, logged.partition, logged.id.index);
         let (original, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
-        let Some(mut command) = logged.entry.command.filter(|_| original != Outcome::NoEffect) else {
-            return Ok(());
+        let mut command = match (logged.entry.command, original) {
+            (Some(Command::StorePayload(part)), Outcome::Unknown) => {
+                return Ok(self.values.add(part, &mut self.spool)?);
+            }
+            (None, _) | (_, Outcome::NoEffect) => return Ok(()),
+            (Some(command), _) => command,
         };
         let Some(request) = client_request((partition, index), at, &command) else { return Ok(()) };
         let own_id = replay_id(archive, &request.position);
@@ -224,6 +232,14 @@ impl Scan {
         (key, earlier.is_some() && !is_reused)
     }
 
+    fn value(&mut self, reference: Reference, table: Option<&mut StagedTable>) -> Result<Vec<Bytes>, Error> {
+        let staged = table.map(|it| it.view(|rows| view::payload(rows, reference))).transpose()?.flatten();
+        let parts = if staged.is_some() { staged } else { self.values.get(reference, &mut self.spool)? };
+        parts.ok_or_else(|| {
+            Error::Inconsistent("neither a snapshot nor the log holds its large value".to_owned())
+        })
+    }
+
     fn keep(
         &mut self,
         mut command: Command,
@@ -232,12 +248,9 @@ impl Scan {
         let mut read = Ok(());
         payload::visit_texts(&mut command, &mut |text| {
             let Some(reference) = Reference::parse(text) else { return };
-            match table.as_deref_mut().map(|table| staged_value(table, reference)) {
-                Some(Ok(parts)) => *text = String::from_utf8_lossy(&parts.concat()).into_owned(),
-                Some(Err(error)) => read = Err(error),
-                None => {
-                    read = Err(Error::Inconsistent("no intact snapshot holds its large value".to_owned()))
-                }
+            match self.value(reference, table.as_deref_mut()) {
+                Ok(parts) => *text = String::from_utf8_lossy(&parts.concat()).into_owned(),
+                Err(error) => read = Err(error),
             }
         });
         read?;

@@ -59,7 +59,7 @@ impl Spool {
         Ok((offset, bytes.len()))
     }
 
-    fn get(&mut self, (offset, size): (u64, usize)) -> Result<Command, Error> {
+    pub(super) fn get(&mut self, (offset, size): (u64, usize)) -> Result<Command, Error> {
         let mut bytes = vec![0; size];
         self.file().and_then(|file| file.read_at(&mut bytes, offset)).map_err(failed)?;
         Entry::decode(&bytes[..]).map_err(failed)?.command.ok_or_else(|| failed("a command is missing"))

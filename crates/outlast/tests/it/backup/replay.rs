@@ -248,17 +248,23 @@ fn a_replay_is_incomplete_if_no_snapshot_shows_which_requests_were_refused() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let server = start_on(&bucket, &scratch, "data", FREQUENT);
     let first = request_before_the_first_snapshot(&server, &bucket);
+    let large = scratch.join("large.json");
+    std::fs::write(&large, json!("x".repeat(700_000)).to_string()).unwrap();
+    let data = format!("@{}", large.display());
+    server
+        .run_json(&[words("--hub orders instance start unhandled --id large --input"), vec![&data]].concat());
     let archive = own_archive(&server);
     let listing = format!("backup replay orders --archive {archive} --again --dry-run");
     replace(&server, &first);
     bucket.deny("data", &[]);
 
-    server.poll_json(&words(&listing), |it| it["commands"].as_array().is_some_and(|it| it.len() == 4));
+    server.poll_json(&words(&listing), |it| it["commands"].as_array().is_some_and(|it| it.len() == 5));
     let receipt = incomplete(&server);
     let position = receipt["commands"][3]["position"].as_str().unwrap();
     let unknown = receipt["unknown"].to_string();
     assert!(unknown.contains("whether the hub accepted") && unknown.contains(position), "{receipt}");
-    assert_eq!(instances(&server, "orders"), ["early", "first"]);
+    assert_eq!(instances(&server, "orders"), ["early", "first", "large"]);
+    assert!(run(&server, "--hub orders instance show large")["input"].to_string().len() > 700_000);
 }
 
 #[test]
