@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::{Omission, PurgedRestore, PurgedRestoreRequest, shell_word};
 use archive::show_time;
-use archive::stage::salvage::LogScan;
+use archive::stage::salvage::{self, LogScan};
 use archive::stage::{Meter, StagedTable};
 use bytes::Bytes;
 use engine::catalog::AdminOp;
@@ -119,6 +119,9 @@ impl Purged {
     }
 }
 
+const NO_SNAPSHOT: &str = "its archive has no usable snapshot from before its purge; restore it by its id, with \
+    --at and an earlier time from this list";
+
 enum Outcome {
     Restored,
     Present,
@@ -168,13 +171,16 @@ impl Visitor for Undo {
                     && id.starts_with(prefix)
                     && id.starts_with('@') == prefix.starts_with('@')
             });
+            let mut unknown = Vec::new();
             for id in ids.into_iter().filter_map(super::replay::instance_or_entity) {
                 match scan.state_before(position) {
                     Some(table) => found.push(Purged::read(table, id, at)?),
-                    None => self.count(&id, None, &Outcome::Failed("no intact snapshot precedes its purge")),
+                    None => unknown.push(id),
                 }
             }
-            scan.apply(position, &entry)?;
+            if scan.apply(position, &entry)? != salvage::Outcome::NoEffect {
+                unknown.iter().for_each(|id| self.count(id, None, &Outcome::Failed(NO_SNAPSHOT)));
+            }
             let Some(table) = &mut scan.table else { return Ok(()) };
             let absent = Err(NotExportable::NotFound);
             for purged in found {
@@ -256,8 +262,10 @@ impl Undo {
             Outcome::Failed(why) => {
                 receipt.failed += 1;
                 let before = at.map(|at| shell_word(&show_time(at.minus(Duration::from_nanos(1)))));
-                let remedy = before
-                    .map(|at| format!("outlast hub restore {hub} --at {at} --as {hub:.44}-before-purge"));
+                let remedy = Some(before.map_or_else(
+                    || format!("outlast backup list {hub}"),
+                    |at| format!("outlast hub restore {hub} --at {at} --as {hub:.44}-before-purge"),
+                ));
                 if receipt.failures.len() < LISTED_MAX {
                     receipt.failures.push(Omission { problem: format!("{:?}: {why}", id.as_str()), remedy });
                 }
