@@ -137,6 +137,7 @@ impl BackupService {
                     "backup of {name:?} starts when it is thawed: run `outlast hub thaw {name}`"
                 )));
             }
+            self.stores.client(&view.backup.url)?.repair_keys(&archive.id).await?;
             let acknowledged = archive_barrier(&view, &hub, barrier).await?;
             // Those entries and the snapshots may depend on later entries of other partitions, which a second barrier covers.
             archive_barrier(&view, &hub, Barrier::default()).await?;

@@ -64,6 +64,10 @@ impl BackupService {
         own: Option<&HubView>,
         meter: Arc<Meter>,
     ) -> Result<Verified, OperationError> {
+        if let Some(view) = own {
+            // If a key stays lost, the objects that need it fail below.
+            drop(self.stores.client(&view.backup.url)?.repair_keys(&view.backup.archive).await);
+        }
         let staged = match self.stage_and_check(selector, Arc::clone(&meter)).await {
             Err(error) if ![&codes::BACKUP_DAMAGED, &codes::NO_RESTORE_POINT].contains(&error.code()) => {
                 return Err(error);

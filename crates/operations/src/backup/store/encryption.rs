@@ -4,7 +4,8 @@
 //! keys, so the newest key reads everything. A node that lacks it can neither write nor delete data. Otherwise it would
 //! extend the archive with plaintext, or with objects that no other node can restore.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use archive::{Error, ListPage, Store};
@@ -51,6 +52,20 @@ struct Records {
     keys: Vec<Key>,
 }
 
+/// What a node has learned about a location since it has had its keys.
+#[derive(Debug, Default)]
+struct Seen {
+    records: Option<Records>,
+    /// The keys that a record has held, or that have decrypted an object. The next write records any that are lost.
+    keys: Vec<Key>,
+    /// The newest current key. Intact records always hold it.
+    current: Option<Key>,
+    /// Why this node, which has no key, may not write an archive here. That holds even if the store is emptied.
+    refusal: Option<Error>,
+    /// The descriptors of the archives that began while the location had no key.
+    unencrypted: BTreeSet<String>,
+}
+
 /// Wraps every store, also without keys, so that a missing key is named.
 #[derive(Debug)]
 pub(super) struct Encrypted {
@@ -58,14 +73,16 @@ pub(super) struct Encrypted {
     /// The node's key file.
     own: Result<Vec<Key>, Error>,
     clock: Arc<dyn Clock>,
-    records: Mutex<Option<Records>>,
-    /// The node's keys that have decrypted an object here. The next write records any that the records have lost.
-    used: Mutex<Vec<Key>>,
+    seen: Mutex<Seen>,
 }
 
 impl Encrypted {
     pub(super) fn new(store: Arc<dyn Store>, own: Result<Vec<Key>, Error>, clock: Arc<dyn Clock>) -> Self {
-        Self { store, own, clock, records: Mutex::default(), used: Mutex::default() }
+        Self { store, own, clock, seen: Mutex::default() }
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn own(&self) -> Result<&[Key], Error> {
@@ -79,7 +96,7 @@ impl Encrypted {
     }
 
     fn cached(&self) -> Option<Records> {
-        let records = self.records.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let records = self.seen().records.clone();
         records.filter(|it| self.clock.monotonic() < it.read_at + RECORDS_TTL)
     }
 
@@ -104,7 +121,12 @@ impl Encrypted {
                 }
             }
         }
-        *self.records.lock().unwrap_or_else(PoisonError::into_inner) = Some(records.clone());
+        let mut seen = self.seen();
+        add_keys(&mut seen.keys, &records.keys);
+        if seen.current.as_ref().is_none_or(|it| records.keys.contains(it)) {
+            seen.current = records.keys.first().cloned();
+        }
+        seen.records = Some(records.clone());
         Ok(records)
     }
 
@@ -118,10 +140,54 @@ impl Encrypted {
 
     /// Fails unless this node holds the location's current key.
     async fn writable(&self) -> Result<Records, Error> {
-        match self.cached().and_then(|it| self.authorize(it).ok()) {
-            Some(records) => Ok(records),
-            None => self.authorize(self.read_records().await?),
+        if let Some(records) = self.cached().and_then(|it| self.authorize(it).ok()) {
+            return Ok(records);
         }
+        let records = self.read_records().await?;
+        // If the newest record is lost, a retired key seems to be the current one.
+        let is_known = self.seen().keys.iter().any(|it| Some(it.id()) == records.current_id);
+        if is_known { Ok(records) } else { self.authorize(records) }
+    }
+
+    /// Fails if the location has a key. That precedes the descriptors, so the cache serves only a known archive.
+    async fn allow_plaintext(&self, path: &str) -> Result<(), Error> {
+        self.seen().refusal.clone().map_or(Ok(()), Err)?;
+        let Some(descriptor) = archive::descriptor_of(path) else {
+            return self.current_key().await.map(drop);
+        };
+        let is_known = self.seen().unencrypted.contains(&descriptor);
+        let outcome =
+            if is_known { self.writable().await.map(drop) } else { self.current_key().await.map(drop) };
+        match &outcome {
+            Ok(()) => drop(self.seen().unencrypted.insert(descriptor)),
+            // Without the descriptor, another store may be mounted in this one's place.
+            Err(error @ Error::Key(_)) if self.store.exists(&descriptor).await? => {
+                self.seen().refusal = Some(error.clone());
+            }
+            Err(_) => {}
+        }
+        outcome
+    }
+
+    /// The keys that the records must hold, the current one first. A retired key does not return, even if they are lost.
+    fn wanted_keys(&self, first: &Key, records: &Records) -> Vec<Key> {
+        let seen = self.seen();
+        let lost = seen.current.clone().filter(|it| !records.keys.contains(it));
+        let is_known = records.keys.contains(first) || (lost.is_some() && seen.keys.contains(first));
+        let mut keys = Vec::from_iter((!is_known).then(|| first.clone()));
+        for more in [lost.as_slice(), &records.keys, &seen.keys] {
+            add_keys(&mut keys, more);
+        }
+        keys
+    }
+
+    /// Checks the records now, and stores the keys again that they have lost, if this is the store of the archive.
+    pub(super) async fn repair_records(&self, archive: &str) -> Result<(), Error> {
+        if !self.own()?.is_empty() {
+            self.read_records().await?;
+            self.key_for(&format!("data/{archive}/")).await?;
+        }
+        Ok(())
     }
 
     /// The id of the key with which the location is written now. Fails unless this node holds it.
@@ -129,13 +195,11 @@ impl Encrypted {
         Ok(self.authorize(self.read_records().await?)?.current_id)
     }
 
-    /// Introduces the node's first key if the location has never used it. A retired key does not return.
+    /// Introduces the node's first key if the location has never used it.
     async fn key_for(&self, path: &str) -> Result<Option<Key>, Error> {
+        let Some(first) = self.own()?.first() else { return self.allow_plaintext(path).await.map(|()| None) };
         let mut records = self.writable().await?;
-        let Some(first) = self.own()?.first() else { return Ok(None) };
-        let mut keys = Vec::from_iter((!records.keys.contains(first)).then(|| first.clone()));
-        add_keys(&mut keys, &records.keys);
-        add_keys(&mut keys, &self.used.lock().unwrap_or_else(PoisonError::into_inner));
+        let keys = self.wanted_keys(first, &records);
         if keys != records.keys {
             // Another store may be mounted in this one's place, and must not get this cluster's key.
             let is_own = match archive::descriptor_of(path) {
@@ -155,6 +219,13 @@ impl Encrypted {
     }
 
     async fn encrypt(&self, path: &str, bytes: Bytes) -> Result<Bytes, Error> {
+        // No upload precedes its archive's descriptor, so this stops the nodes that have no key in time.
+        if path.starts_with("archives/") && self.own.as_ref().is_ok_and(|it| !it.is_empty()) {
+            match self.key_for(path).await {
+                Ok(_) | Err(Error::Key(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
         if is_encrypted(path)
             && let Some(key) = self.key_for(path).await?
         {
@@ -171,7 +242,7 @@ impl Store for Encrypted {
         let Some(bytes) = self.store.get(path).await? else { return Ok(None) };
         let Some(object) = Ciphertext::parse(path, &bytes) else { return Ok(Some(bytes.clone())) };
         let own = object.key_in(self.own()?);
-        add_keys(&mut self.used.lock().unwrap_or_else(PoisonError::into_inner), own.as_slice());
+        add_keys(&mut self.seen().keys, own.as_slice());
         let mut key = own.or_else(|| object.key_in(&self.cached()?.keys));
         if key.is_none() {
             key = object.key_in(&self.read_records().await?.keys);

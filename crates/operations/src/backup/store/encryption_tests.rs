@@ -123,6 +123,39 @@ async fn a_lost_key_returns_with_its_record_or_from_a_key_file() {
     assert_eq!(site.node(&[2]).get(old).await, Ok(Some(TEXT.into())));
 }
 
+#[tokio::test]
+async fn no_plaintext_enters_a_new_archive_or_an_emptied_store() {
+    let site = Site::new("no-plaintext").await;
+    let (keyless, late) = (site.node(&[]), site.node(&[]));
+    assert_eq!((keyless.current_key().await, late.current_key().await), (Ok(None), Ok(None)));
+    assert_eq!(site.write(&site.node(&[1]), "archives/a").await, Ok(None));
+    assert!(matches!(site.write(&keyless, "data/a/1/0/head").await, Err(Error::Key(_))));
+    assert!(matches!(site.write(&late, "catalogs/1").await, Err(Error::Key(_))));
+
+    site.raw.delete("keys/00000000000000000001").await.unwrap();
+    site.clock.advance(RECORDS_TTL);
+    assert!(matches!(site.write(&keyless, "data/a/1/0/head").await, Err(Error::Key(_))));
+    assert_eq!(site.write(&late, "catalogs/1").await, Ok(None), "it has met no encrypted archive");
+}
+
+#[tokio::test]
+async fn a_running_node_stores_lost_keys_again() {
+    for (file, lost) in [(&[2][..], &[2][..]), (&[2], &[1, 2]), (&[1, 2], &[2]), (&[1, 2], &[1, 2])] {
+        let (site, old) = (Site::new("repaired-keys").await, "catalogs/1");
+        site.write(&site.node(&[1]), old).await.unwrap();
+        site.write(&site.node(&[2, 1]), "archives/a").await.unwrap();
+        let node = site.node(file);
+        site.write(&node, "catalogs/2").await.unwrap();
+        for number in lost {
+            site.raw.delete(&format!("keys/{number:020}")).await.unwrap();
+        }
+        assert!(matches!(site.node(&[2]).get(old).await, Err(Error::Key(_))));
+        node.repair_records("a").await.unwrap();
+        assert_eq!(site.node(&[2]).get(old).await, Ok(Some(TEXT.into())));
+        assert_eq!(site.node(&[2]).current_key().await, Ok(Some(key(2).id())));
+    }
+}
+
 #[test]
 fn damage_is_never_taken_for_a_wrong_key_nor_encryption_for_damage() {
     let stored = key(1).encrypt("a", TEXT.as_bytes()).unwrap();

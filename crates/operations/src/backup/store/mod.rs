@@ -78,6 +78,11 @@ impl Connection {
         self.encrypted.current_key().await
     }
 
+    /// Stores the keys again that the location of an archive has lost.
+    pub(super) async fn repair_keys(&self, archive: &str) -> Result<(), Error> {
+        self.encrypted.repair_records(archive).await
+    }
+
     pub(super) async fn initialize(&self) -> Result<(), Error> {
         self.client.initialize().await
     }
