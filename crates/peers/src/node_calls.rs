@@ -31,6 +31,8 @@ pub enum Service {
     ArchiveFrontier = 61,
     /// Since when the node's WAL has stayed in place.
     DiskSince = 62,
+    /// The ids of the node's backup encryption keys.
+    BackupKeys = 63,
     /// The individual workers of a hub.
     Workers = 64,
     /// The node's share of a hub's starts, failures and backlog.

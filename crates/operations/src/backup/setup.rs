@@ -59,6 +59,9 @@ impl ObjectStores {
                     self.probe(url).await?;
                 }
             }
+            if !matches!(self.check_key(url).await, Ok(Some(_))) {
+                Box::pin(self.check_same_keys()).await?;
+            }
             Box::pin(self.check_link_move(&command.hub, url, parent.is_some())).await?;
             Ok(PreparedBackup {
                 command: SetBackup { url: url.to_owned(), ..command },

@@ -34,7 +34,7 @@ pub(crate) struct Node {
     grpc: String,
     http: String,
     site: Option<Site>,
-    settings: Settings,
+    pub(crate) settings: Settings,
     server: Option<Server>,
 }
 

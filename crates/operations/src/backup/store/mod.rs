@@ -96,6 +96,11 @@ impl Connection {
     }
 }
 
+/// The ids of the keys in a node's file. The first one encrypts.
+pub(super) fn key_ids(config: &config::Backup, disk: &dyn Disk) -> Result<Vec<String>, Error> {
+    Ok(keys::load(config.encryption_key_file.as_deref(), disk)?.iter().map(Key::id).collect())
+}
+
 /// Connections by URL.
 #[derive(Default)]
 pub(super) struct Stores(Mutex<BTreeMap<String, Arc<Connection>>>);

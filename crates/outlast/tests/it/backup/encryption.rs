@@ -1,6 +1,7 @@
 //! Client-side encryption: enabling it on an existing archive, rotation, and clusters with the wrong key.
 
 use super::*;
+use crate::cluster::Cluster;
 
 fn write_keys(file: &Path, digits: &[&str]) {
     replace_file(file, &Vec::from_iter(digits.iter().map(|it| it.repeat(64))).join("\n"));
@@ -16,6 +17,25 @@ fn key_id(server: &Server) -> String {
     let status =
         server.poll_json(&words("backup status orders"), |it| it["hubs"][0]["encryption_key"].is_string());
     status["hubs"][0]["encryption_key"].as_str().expect("a text").to_owned()
+}
+
+#[test]
+fn a_new_location_is_refused_while_the_nodes_have_different_keys() {
+    let scratch = Scratch::new();
+    let mut cluster = Cluster::of_three_with(settings([key_file(&scratch.join("keys"), "a")]));
+    let enable = format!("backup enable default --to {}", file_url(&scratch.join("store")));
+    let other = scratch.join("other-keys");
+    for stray in [settings([]), settings([key_file(&other, "b")])] {
+        cluster.kill(2);
+        cluster.nodes[2].settings = stray;
+        cluster.start_again(2);
+        cluster.has_leaders();
+        refused(cluster.nodes[0].server(), &enable, "encryption_key_file on n3 does not hold");
+        refused(cluster.nodes[2].server(), &enable, "OL-6040");
+    }
+    write_keys(&other, &["a"]);
+    run(cluster.nodes[2].server(), &enable);
+    create(cluster.nodes[0].server(), "default");
 }
 
 #[test]
