@@ -35,6 +35,11 @@ fn marker(path: &str) -> String {
     path.replace('/', "_")
 }
 
+/// Whether `path` is that of a marker for an object.
+pub fn is_marker_of(path: &str, object: &str) -> bool {
+    path.ends_with(&format!("/damage/{}", marker(object)))
+}
+
 fn marker_of(damage: &Error) -> Option<String> {
     if let Error::Diverged { log, from, .. } = damage {
         return Some(marker(&format!("{log}/{from:020}{DIVERGED}")));

@@ -9,6 +9,7 @@ mod departure;
 mod derive;
 mod expiry;
 mod locations;
+mod lost;
 mod record;
 mod search;
 mod snapshot_locations;

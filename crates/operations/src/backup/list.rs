@@ -28,7 +28,8 @@ impl BackupService {
         presence_only: bool,
     ) -> BoxFuture<'a, Result<ArchiveList, OperationError>> {
         Box::pin(async move {
-            let (now, history) = (self.now(), self.history(selector).await?);
+            let (now, mut history) = (self.now(), self.history(selector).await?);
+            let lost = Box::pin(history.histories.find_lost(&self.stores.bucket(&history.url)?)).await?;
             let (opened, mut archives, mut budget) = (history.archives(), Vec::new(), READ_BUDGET);
             for some in opened.chunks(CONCURRENT_ARCHIVES) {
                 let loads: Vec<_> = some
@@ -37,6 +38,7 @@ impl BackupService {
                     .collect();
                 let mut reports = Vec::new();
                 for (mut survey, (_, descriptor)) in join_all(loads).await.into_iter().zip(some) {
+                    survey = lost.get(&descriptor.archive).cloned().map_or(survey, Err);
                     if let Ok(survey) = &mut survey {
                         survey.reserve(&mut budget);
                     }

@@ -75,15 +75,6 @@ pub(super) fn remove_staged(node: &Node, is_obsolete: impl Fn(&str) -> bool) {
 }
 
 impl BackupService {
-    /// The location, and the archives there that hold the hub's history, newest first.
-    pub async fn archives(
-        &self,
-        selector: &Selector,
-    ) -> Result<(String, Vec<(Archive, Descriptor)>), OperationError> {
-        let history = self.history(selector).await?;
-        Ok((history.url.clone(), history.archives()))
-    }
-
     /// Finds a cut. If the time is recent and the hub is running, its pending entries are uploaded first.
     pub async fn restore_point(&self, selector: &Selector) -> Result<RestorePoint, OperationError> {
         let found = self.archived_point(selector).await;

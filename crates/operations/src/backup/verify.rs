@@ -74,13 +74,19 @@ impl BackupService {
             }
             staged => staged,
         };
-        let mut audited = Ok(());
-        for (archive, descriptor) in self.archives(selector).await?.1 {
+        let (mut audited, mut history) = (Ok(()), self.history(selector).await?);
+        let lost = Box::pin(history.histories.find_lost(&self.stores.bucket(&history.url)?)).await?;
+        for (archive, descriptor) in history.archives() {
+            let may_write = Box::pin(self.stores.may_pin(&archive)).await;
+            if let Some(error) = lost.get(&archive.id) {
+                audited =
+                    audited.and(report_once(&archive, error.clone(), may_write).await.map_err(Into::into));
+                continue;
+            }
             let (source, meter) = (archive.clone(), Arc::clone(&meter));
             let here = staged.as_ref().ok().filter(|it| it.point.archive.id == archive.id);
             let (cut, met) =
                 here.map(|it| (it.point.cut.points.clone(), it.worked_around.clone())).unwrap_or_default();
-            let may_write = Box::pin(self.stores.may_pin(&archive)).await;
             let work = async move || {
                 Ok(read_archive(&source, &descriptor.cluster, (&cut, met), &meter, may_write).await?)
             };
@@ -160,6 +166,12 @@ async fn read_archive(
     // A marker that stays costs readers one request.
     drop(markers.retain(archive, &found).await);
     outcome
+}
+
+/// Fails with the loss of a whole archive, unless that is marked.
+async fn report_once(archive: &Archive, error: Error, may_write: bool) -> Result<(), Error> {
+    let markers = Markers::load(archive).await?;
+    if may_write || markers.has(&error) { mark_new(archive, &markers, vec![error]).await } else { Err(error) }
 }
 
 /// Like [`read_archive`], but it only lists the objects.

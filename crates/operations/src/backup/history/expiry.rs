@@ -86,9 +86,16 @@ impl BackupService {
         Box::pin(async move {
             let (named, from) = (&request.archives, request.from.clone());
             let selector = Selector { hub: hub.to_owned(), from, archive: named.first().cloned(), at: None };
-            let mut found = self.history(&selector).await?;
+            let mut found = match self.history(&selector).await {
+                Err(OperationError::Archive(error)) if error.is_damage() => {
+                    self.history(&Selector { archive: None, ..selector }).await?
+                }
+                found => found?,
+            };
             if !named.is_empty() {
                 found.histories = self.stores.histories(&found.url, hub).await?;
+                // Only by name: the retention period was in the descriptor, which the operator may still put back.
+                Box::pin(found.histories.find_lost(&self.stores.bucket(&found.url)?)).await?;
             }
             if let Some(id) = named.iter().find(|id| found.histories.of_archive(id).is_none()) {
                 return Err(Error::NoRestorePoint(format!(
@@ -156,6 +163,9 @@ impl BackupService {
             if !history.save(&archive.bucket).await? {
                 return Err(Error::Unavailable(format!("the history of {:?} has just changed", history.hub)));
             }
+        }
+        if archive.bucket.open(id).await.is_err_and(|it| it.is_damage()) {
+            archive.bucket.describe(descriptor.clone()).await?;
         }
         meter.expect(objects.iter().map(|it| it.1).sum());
         for batch in objects.chunks(BATCH) {

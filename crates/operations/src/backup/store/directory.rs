@@ -263,9 +263,10 @@ impl<'a> Root<'a> {
 
     /// Writes an object atomically and durably. Returns `false` if an existing one was kept.
     fn write(&self, object: &str, bytes: &[u8], existing: Existing) -> io::Result<bool> {
-        // Another store may be mounted in this one's place.
+        // Another store may be mounted in this one's place. Only the loss of the descriptor itself may be marked.
         if let Some(descriptor) = archive::descriptor_of(object)
             && !self.has(&descriptor)?
+            && !archive::damage::is_marker_of(object, &descriptor)
         {
             let path = self.path.display();
             return Err(io::Error::other(format!(

@@ -53,6 +53,29 @@ fn an_earlier_archive_expires_once_its_end_and_its_last_upload_are_old() {
 }
 
 #[test]
+fn a_lost_earlier_archive_is_listed_fails_one_verification_and_can_be_deleted() {
+    let BackedUp { server, store, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    let damages: [fn(&Path, &Path); 3] = [
+        |descriptor, _| std::fs::write(descriptor, "damaged").unwrap(),
+        |descriptor, _| std::fs::remove_file(descriptor).unwrap(),
+        |_, data| std::fs::remove_dir_all(data).unwrap(),
+    ];
+    for damage in damages {
+        let old = replace(&server);
+        let (descriptor, data) = (store.join("archives").join(&old), store.join("data").join(&old));
+        damage(&descriptor, &data);
+        let listed = &run(&server, "backup list orders")["archives"][1];
+        assert_eq!((&listed["archive"], &listed["problem"]["code"]), (&json!(old), &json!("OL-6006")));
+        assert!(refused(&server, "backup verify orders", "OL-6006").contains(&old));
+        run(&server, "backup verify orders");
+
+        run(&server, &format!("backup expire orders --archive {old} --yes"));
+        assert!(tree(&data).iter().all(|it| it.0.is_dir()) && !descriptor.exists());
+        assert_eq!(field(&run(&server, "backup list orders")["archives"], "archive").len(), 1);
+    }
+}
+
+#[test]
 fn credentials_that_cannot_delete_cause_a_warning_and_lose_nothing() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     bucket.deny("node", &["delete"]);
