@@ -1,6 +1,6 @@
 //! Finds the cluster that a location's hubs belonged to at a time, and its catalog of that time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use archive::history::{Cause, Histories, History, Record};
 use archive::objects::{CatalogHub, CatalogSnapshot};
@@ -36,6 +36,54 @@ impl<'a> Owners<'a> {
     fn records(&self, history: &'a History) -> Vec<&'a Record> {
         let known = history.owners().filter(|it| self.clusters.contains(&it.cluster));
         known.filter(|it| self.at.is_none_or(|at| it.time() <= at)).collect()
+    }
+
+    /// Lets its predecessor's catalog stand in for that of a cluster without an intact snapshot.
+    async fn skip_corrupt(&mut self, bucket: &Bucket, named: Option<&str>) {
+        for cluster in self.clusters.clone() {
+            let has_predecessor = self.histories.iter().any(|it| {
+                self.records(it).iter().position(|it| it.cluster == cluster).is_some_and(|at| at > 0)
+            });
+            if has_predecessor
+                && named != Some(&cluster)
+                && matches!(bucket.catalog_at(&cluster, None).await, Err(Error::Corrupt { .. }))
+            {
+                self.clusters.retain(|it| *it != cluster);
+            }
+        }
+    }
+
+    /// The last record up to that time, of any cluster.
+    fn head(&self, history: &'a History) -> Option<&'a Record> {
+        history.owners().rfind(|it| self.at.is_none_or(|at| it.time() <= at))
+    }
+
+    /// The clusters other than `own` that have taken a hub over from `cluster` here, and have no usable catalog.
+    fn without_catalog(&self, cluster: &str, own: &str) -> BTreeSet<&'a String> {
+        let heads = self.histories.iter().filter(|it| it.involves(cluster)).filter_map(|it| self.head(it));
+        let owners = heads.filter(|it| it.cause() != Cause::Detached).map(|it| &it.cluster);
+        owners.filter(|it| *it != own && !self.clusters.contains(it)).collect()
+    }
+
+    /// Removes the hubs that such a cluster has deleted. Returns them, and those that only it had.
+    fn leave_out(&self, cluster: &str, snapshot: &mut CatalogSnapshot, url: &str) -> Vec<(String, String)> {
+        let mut left_out = Vec::new();
+        for history in &self.histories {
+            let (name, head) = (&history.hub, self.head(history).filter(|it| it.cluster == cluster));
+            let what = match head.map(Record::cause) {
+                Some(Cause::Deleted) if history.involves(&snapshot.cluster) => "has deleted it",
+                Some(cause) if !cause.is_end() && snapshot.hubs.iter().all(|it| it.name != *name) => {
+                    "has created it"
+                }
+                Some(_) | None => continue,
+            };
+            snapshot.hubs.retain(|it| it.name != *name);
+            let why = format!(
+                "cluster {cluster} {what}; run `outlast hub restore {name} --from {url} --as {name}`"
+            );
+            left_out.push((name.clone(), why));
+        }
+        left_out
     }
 
     /// Whether a cluster owned a hub, and had not been restored as a whole elsewhere.
@@ -118,9 +166,16 @@ impl SourceCluster {
             try_join(Histories::load_all(bucket), bucket.catalog_clusters()).await?;
         clusters.remove(own);
         let all = histories.values().flat_map(|it| &it.all).collect();
-        let owners = Owners { histories: all, clusters: Vec::from_iter(clusters), at: request.at };
+        let mut owners = Owners { histories: all, clusters: Vec::from_iter(clusters), at: request.at };
+        owners.skip_corrupt(bucket, request.cluster.as_deref()).await;
         let cluster = choose(bucket, url, owners.candidates(request.cluster.as_deref())).await?;
-        let FoundCatalog { mut snapshot, corrupt } = bucket.catalog_at(&cluster, request.at).await?;
+        let FoundCatalog { mut snapshot, corrupt } = match bucket.catalog_at(&cluster, request.at).await {
+            Err(Error::Corrupt { path, why }) => {
+                let advice = format!("restore each hub with `outlast hub restore HUB --from {url}`");
+                return Err(Error::Corrupt { path, why: format!("{why}; {advice}") }.into());
+            }
+            found => found?,
+        };
         let mut warnings = Vec::from_iter(corrupt.iter().map(|path| {
             format!("Catalog snapshot {path} is corrupt and was skipped. Changes to definitions in it may be missing.")
         }));
@@ -136,7 +191,14 @@ impl SourceCluster {
             let newest = bucket.catalog_at(&cluster, None).await?.snapshot.credentials;
             snapshot.credentials.retain(|it| newest.contains(it));
         }
-        let left_out = owners.correct(&mut snapshot, url);
+        let mut left_out = owners.correct(&mut snapshot, url);
+        for later in owners.without_catalog(&cluster, own) {
+            warnings.push(format!(
+                "Cluster {later} took over, but has no intact catalog snapshot. Its changes to definitions and \
+                 credentials are missing."
+            ));
+            left_out.extend(owners.leave_out(later, &mut snapshot, url));
+        }
         // That cluster holds newer data, and this snapshot does not know.
         let taken = snapshot.hubs.iter().filter(|hub| !request.skip.contains(&hub.name)).find_map(|hub| {
             let owner = owners.records(histories.get(&hub.name)?.of_archive(&hub.archive)?).pop()?;

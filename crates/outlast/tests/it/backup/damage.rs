@@ -101,3 +101,28 @@ fn a_time_out_of_range_names_the_nearest_restore_point() {
     run(&server, &format!("hub restore orders --at {earliest} --as old --yes"));
     assert_eq!(instances(&server, "old"), ["first"]);
 }
+
+#[test]
+fn a_cluster_restore_uses_the_former_owners_catalog_if_the_last_one_has_none_intact() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let (restore, catalogs) =
+        (format!("cluster restore --from {}", file_url(&store)), store.join("catalogs"));
+    let list = || Vec::from_iter(std::fs::read_dir(&catalogs).unwrap().map(|it| it.unwrap().path()));
+    server.kill();
+    let (intact, second) = (list(), Server::start(&scratch.join("second")));
+    run(&second, &format!("{restore} --yes"));
+    run(&second, "hub thaw orders --yes");
+    start(&second, "orders", "second");
+    create(&second, "orders");
+    run(&second, "hub create billing --partitions 1");
+    run(&second, &format!("backup enable billing --to {}", file_url(&store)));
+    create(&second, "billing");
+    second.kill();
+    list().iter().filter(|it| !intact.contains(it)).for_each(|it| std::fs::write(it, "damaged").unwrap());
+
+    let third = Server::start(&scratch.join("third"));
+    let plan = run(&third, &format!("{restore} --dry-run")).to_string();
+    assert!(plan.contains("no intact catalog snapshot") && plan.contains("hub restore billing"), "{plan}");
+    run(&third, &format!("{restore} --yes"));
+    assert_eq!(instances(&third, "orders"), ["first", "second"]);
+}
