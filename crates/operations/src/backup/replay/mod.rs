@@ -29,6 +29,7 @@ use self::ancestry::{Bound, Span, reach};
 use self::earlier::audit_detail;
 use self::log::{Coverage, HubLog, Restarted};
 pub(super) use self::log::{Logged, Visitor};
+use self::repeats::refuse_overtaken;
 pub(crate) use self::scan::instance_or_entity;
 use self::scan::{Scan, Tally, unverified};
 pub(super) use self::scan::{client_request, for_each_applied};
@@ -98,6 +99,7 @@ impl BackupService {
                 Box::pin(self.refuse_submitted(names, self.keys_remembered_since(), &mut found)).await?;
                 receipt.warnings.push(format!("{UNSEEN_REPEATS}: {why}"));
             }
+            refuse_overtaken(&mut found);
             let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();
             if repeats > 0 {
                 receipt.warnings.push(format!("{repeats} of these commands were applied by an earlier replay or retry, and were not sent again"));
