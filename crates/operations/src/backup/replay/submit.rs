@@ -11,6 +11,7 @@ use engine::id::InstanceId;
 use engine::partition::command::{Command, Entry};
 use engine::partition::effect::{Refusal, Reply};
 use node::Hub;
+use partition::watch::Until;
 use platform::{File, Mode};
 use procedures::OperationError;
 use prost::Message as _;
@@ -18,9 +19,8 @@ use prost::Message as _;
 use super::scan::Found;
 use crate::backup::Scratch;
 
-const TERMINATION_POLL: Duration = Duration::from_millis(10);
-/// How often a request checks whether a worker has finished the termination before it.
-const TERMINATION_POLLS: u32 = 500;
+/// How long a request waits for a worker to finish the termination before it.
+const TERMINATION_WAIT: Duration = Duration::from_secs(5);
 
 /// Encoded commands on disk, so that their size does not limit a replay. Its methods block.
 pub(super) struct Spool {
@@ -69,9 +69,9 @@ impl Spool {
 /// Stops at the first unconfirmed command, so that no later one overtakes it.
 pub(super) async fn submit_pending(hub: &Hub, commands: &mut [Found], spool: &mut Spool, meter: &Meter) {
     meter.expect(commands.iter().filter(|it| it.is_pending()).map(|it| it.spooled.1 as u64).sum());
-    let mut polls = TERMINATION_POLLS;
+    let mut wait = TERMINATION_WAIT;
     for found in commands.iter_mut().filter(|it| it.is_pending()) {
-        (found.listed.outcome, found.listed.error) = match submit(hub, found, spool, &mut polls).await {
+        (found.listed.outcome, found.listed.error) = match submit(hub, found, spool, &mut wait).await {
             Ok(Reply::Refused(refusal)) => (ReplayOutcome::Refused, Some(explain(refusal))),
             Ok(reply) if took_effect(&reply) => (ReplayOutcome::Applied, None),
             Ok(_) => (ReplayOutcome::Unchanged, None),
@@ -84,28 +84,31 @@ pub(super) async fn submit_pending(hub: &Hub, commands: &mut [Found], spool: &mu
     }
 }
 
-/// Whether an instance has not ended. It waits for a termination, until one of them has used up the `polls`.
-async fn is_unfinished(hub: &Hub, id: &InstanceId, polls: &mut u32) -> Result<bool, OperationError> {
-    for left in (0..=*polls).rev() {
+/// Whether an instance has not ended. It waits for a termination, until one of them has used up the `wait`.
+async fn is_unfinished(hub: &Hub, id: &InstanceId, wait: &mut Duration) -> Result<bool, OperationError> {
+    let (watch, mut limit) = (hub.watch(id, Until::Changed), Box::pin(tokio::time::sleep(*wait)));
+    loop {
         match hub.instance(id, false).await?.filter(|it| !it.status.is_terminal()) {
-            Some(it) if it.terminating && left > 0 => tokio::time::sleep(TERMINATION_POLL).await,
-            Some(it) if it.terminating => *polls = 0,
+            Some(it) if it.terminating && !wait.is_zero() => tokio::select! {
+                biased;
+                () = &mut limit => *wait = Duration::ZERO,
+                () = watch.changed() => {}
+            },
             instance => return Ok(instance.is_some()),
         }
     }
-    Ok(true)
 }
 
 async fn submit(
     hub: &Hub,
     found: &Found,
     spool: &mut Spool,
-    polls: &mut u32,
+    wait: &mut Duration,
 ) -> Result<Reply, OperationError> {
     let mut command = spool.get(found.spooled)?;
     let needs_end = matches!(command, Command::Purge(_) | Command::Restart(_));
     let may_replace = matches!(&command, Command::StartOrchestration(it) if it.reuse.is_some());
-    let is_early = (needs_end || may_replace) && is_unfinished(hub, &found.id, polls).await?;
+    let is_early = (needs_end || may_replace) && is_unfinished(hub, &found.id, wait).await?;
     // The hub would remember its answer, and give it to the next replay too.
     if is_early && needs_end {
         return Ok(Reply::Refused(Refusal::NotEnded));
