@@ -78,8 +78,9 @@ async fn apply(
         let reply = Box::pin(app.node()?.apply_plan(plan)).await;
         if !matches!(reply, Ok(Reply::Refused(_))) {
             for location in &locations {
-                app.backup()?.stores().activate_backup(location).await;
+                planned.warnings.extend(app.backup()?.stores().activate_backup(location).await);
             }
+            planned.warnings.dedup();
         }
         match reply? {
             Reply::Refused(refusal) => {

@@ -210,6 +210,7 @@ impl State<'_> {
             Command::BeginRestore(job) => self.begin_restore(job),
             Command::BranchArchive(branch) => self.branch_archive(branch),
             Command::SetSuperseded(entry) => Ok(self.set_superseded(entry)),
+            Command::EncryptBackups(is_on) => Ok(self.encrypt_backups(*is_on)),
             Command::UpdateRestore(update) => self.update_restore(update),
             Command::BeginRecovery(job) => self.begin_recovery(job),
             Command::UpdateRecovery(update) => self.update_recovery(update),

@@ -36,6 +36,7 @@ pub const UNDELETE_DRAINED_SINCE: u32 = 4;
 
 /// The cluster version, change lock and approval rule.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ClusterSettings {
     /// The cluster version that all nodes support. 0, in data that predates editions, means 1.
     #[prost(uint32, tag = "1")]
@@ -58,6 +59,9 @@ pub struct ClusterSettings {
     /// Counts changes of backup configurations and starts of restores. While it is 0, no node runs backup tasks.
     #[prost(uint64, tag = "7")]
     pub backup_generation: u64,
+    /// Whether a node has had a backup encryption key. The nodes without one then upload no data.
+    #[prost(bool, tag = "8")]
+    pub encrypts_backups: bool,
     /// Counts changes of rolling upgrades. Nodes read them when it moves.
     #[prost(uint64, tag = "150")]
     pub upgrades_version: u64,

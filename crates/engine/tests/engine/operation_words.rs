@@ -51,6 +51,7 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
             archive: line.value("from"),
             nonce: "nonce".into(),
         }),
+        "encrypt-backups" => Command::EncryptBackups(hub == "on"),
         "superseded" => Command::SetSuperseded(SupersededName {
             name: hub,
             hub: line.small("id"),
@@ -330,6 +331,7 @@ pub(crate) fn show(machine: &Machine, subject: &str) -> String {
         "drills" => lines(&machine.see(|rows| drills(rows, 0)).drills, |it| {
             format!("drill {} {} {:?} cleaned={}", it.id, it.hub, it.progress.state(), it.is_cleaned)
         }),
+        "encryption" => machine.see(engine::catalog::cluster_settings).encrypts_backups.to_string(),
         "branches" => lines(&machine.see(backups).branches, String::clone),
         "superseded" => {
             lines(&machine.see(backups).superseded, |it| format!("{} {} {}", it.name, it.hub, it.archive))

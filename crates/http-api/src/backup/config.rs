@@ -84,7 +84,8 @@ async fn change(
     let (before, after) = (current.as_ref().and_then(location), location(&command));
     let (url, mut warnings) = (command.url.clone(), Vec::new());
     if !dry_run {
-        operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?;
+        warnings
+            .extend(operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?);
         warnings.extend(service.stores().location_warning(&url).await);
         if let (Some(hub), Some(before)) = (&hub, &before) {
             warnings.extend(service.stores().record_departure(hub, &before.url).await);

@@ -1,18 +1,27 @@
-//! Finds a node that lacks a backup's encryption key, before it leads a partition and needs the key.
+//! Keeps the nodes of a cluster in agreement about backup encryption.
+//!
+//! A node with a key records in the catalog that the cluster encrypts. That stops the others, also at a location that
+//! is new or has lost its key records. Each node reports a missing key before it leads a partition and needs the key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use archive::Error;
+use control::Layout;
+use engine::catalog::Command;
+use engine::catalog::backup::ENCRYPTION_SINCE;
 use futures_util::future::{BoxFuture, join_all};
-use node::Node;
+use node::catalog::CatalogClient;
 use node::jobs::{Job, JobError, JobSpec, Next};
+use node::{HubError, Node};
 use peers::node_calls::{NodeCall, Service};
+use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::observe::metrics::BackupReporter;
 use runtime::tasks::Supervisor;
 
+use super::store::PlaintextRule;
 use super::{BackupService, ObjectStores, is_in_use, store};
 
 /// The pause between checks, in units of `backup.interval`.
@@ -21,8 +30,39 @@ const STORE_WAIT: Duration = Duration::from_secs(2);
 const NODE_WAIT: Duration = Duration::from_secs(1);
 const KEY_IDS: NodeCall<(), Vec<String>> = NodeCall::json(Service::BackupKeys);
 
+/// A node that cannot read its key file must not pass for one without a key.
 fn key_ids(node: &Node) -> Vec<String> {
-    store::key_ids(&node.config().backup, &*node.platform().disk).unwrap_or_default()
+    store::key_ids(&node.config().backup, &*node.platform().disk)
+        .unwrap_or_else(|_| vec!["(unreadable)".to_owned()])
+}
+
+/// Forbids plaintext while the catalog says that the cluster encrypts.
+#[derive(Debug)]
+pub(super) struct ClusterRule(pub(super) Arc<CatalogClient>);
+
+impl PlaintextRule for ClusterRule {
+    fn check(&self) -> Result<(), Error> {
+        if !self.0.last_accepted_layout().cluster_settings.encrypts_backups {
+            return Ok(());
+        }
+        Err(Error::Key(
+            "the cluster encrypts its backups, but backup.encryption_key_file is not set. To turn encryption off, \
+             unset it on every node and run `outlast backup enable HUB --to URL` with an unencrypted location"
+                .to_owned(),
+        ))
+    }
+}
+
+fn has_key_file(node: &Node) -> bool {
+    node.config().backup.encryption_key_file.is_some()
+}
+
+async fn set_encryption(node: &Node, is_on: bool) -> Result<(), OperationError> {
+    if let Some(refusal) = node.catalog().commit_step(Command::EncryptBackups(is_on), None).await? {
+        return Err(HubError::Barred(refusal).into());
+    }
+    node.catalog().announce_change();
+    Ok(())
 }
 
 /// Describes two nodes of which one lacks the key with which the other encrypts.
@@ -37,22 +77,57 @@ fn disagreement(nodes: &[(String, Vec<String>)]) -> Option<String> {
 }
 
 impl ObjectStores {
-    /// Fails if the nodes that answer have different keys. The first to upload would choose that of a new location.
-    pub(super) async fn check_same_keys(&self) -> Result<(), Error> {
-        let (layout, peers) = (self.node.catalog().cached(), self.node.connected_peers());
+    /// Checks the nodes before a location without a key is enabled, because the first to upload would choose its key.
+    ///
+    /// Returns whether that ends the cluster's encryption, for which every node must have answered that it has no key.
+    pub(super) async fn check_same_keys(&self) -> Result<bool, OperationError> {
+        let (layout, peers) = (self.node.layout().await?, self.node.connected_peers());
         let calls: Vec<_> =
             peers.iter().map(|it| KEY_IDS.call(self.node.gateway(), *it, &(), NODE_WAIT)).collect();
-        let mut nodes = vec![("this node".to_owned(), key_ids(&self.node))];
-        for (peer, ids) in peers.iter().zip(join_all(calls).await) {
-            nodes.extend(layout.node(*peer).map(|it| it.name.clone()).zip(ids));
+        let (mut nodes, mut silent) = (vec![("this node".to_owned(), key_ids(&self.node))], None);
+        let mut answers: BTreeMap<_, _> = peers.iter().zip(join_all(calls).await).collect();
+        for peer in layout.nodes.iter().filter(|it| it.id != self.node.gateway().me()) {
+            match answers.remove(&peer.id).flatten() {
+                Some(ids) => nodes.push((peer.name.clone(), ids)),
+                None => silent = Some(&peer.name),
+            }
         }
-        disagreement(&nodes).map_or(Ok(()), |why| Err(Error::Key(why)))
+        disagreement(&nodes).map_or(Ok(()), |why| Err(Error::Key(why)))?;
+        let is_ending = layout.cluster_settings.encrypts_backups && !has_key_file(&self.node);
+        if let Some(name) = silent.filter(|_| is_ending) {
+            return Err(Error::Key(format!(
+                "the cluster encrypts its backups, but backup.encryption_key_file is not set on this node, and {name} \
+                 does not respond. To turn encryption off, start every node without that setting, or remove it from \
+                 the cluster"
+            ))
+            .into());
+        }
+        Ok(is_ending)
+    }
+
+    /// Lets the nodes upload plaintext again. Returns a warning.
+    pub(super) async fn end_encryption(&self) -> String {
+        let warning = match set_encryption(&self.node, false).await {
+            Ok(()) => {
+                "backups are no longer encrypted, because no node sets backup.encryption_key_file".to_owned()
+            }
+            Err(why) => format!(
+                "no node sets backup.encryption_key_file, and uploads may fail until `outlast backup enable` \
+                 has turned encryption off; run it again ({why})"
+            ),
+        };
+        tracing::warn!(code = codes::BACKUP_KEY.id, "{warning}");
+        warning
     }
 
     /// The id of a location's key, or why this node lacks it. Other failures give `Ok(None)`: the archivers report them.
     pub(super) async fn check_key(&self, url: &str) -> Result<Option<String>, String> {
         let Ok(connection) = self.client(url) else { return Ok(None) };
         match tokio::time::timeout(STORE_WAIT, connection.current_key()).await {
+            Ok(Ok(None)) if !has_key_file(&self.node) => ClusterRule(Arc::clone(self.node.catalog()))
+                .check()
+                .map(|()| None)
+                .map_err(|it| it.to_string()),
             Ok(Ok(id)) => Ok(id),
             Ok(Err(error @ Error::Key(_))) => Err(error.to_string()),
             Ok(Err(_)) | Err(_) => Ok(None),
@@ -66,6 +141,27 @@ pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     });
     let spec = JobSpec::on_every_node("backup key check").when(is_in_use);
     spec.spawn(&service.node, tasks, &service.stores, |stores| KeyCheck { stores, findings: Vec::new() });
+    if has_key_file(&service.node) {
+        let spec = JobSpec::on_every_node("backup encryption").when(is_unrecorded);
+        spec.spawn(&service.node, tasks, &service.node, RecordEncryption);
+    }
+}
+
+fn is_unrecorded(layout: &Layout) -> bool {
+    layout.cluster_settings.cluster_version() >= ENCRYPTION_SINCE && !layout.cluster_settings.encrypts_backups
+}
+
+/// Runs before any backup is enabled, so that the record exists even if this node is down then.
+struct RecordEncryption(Arc<Node>);
+
+impl Job for RecordEncryption {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            set_encryption(&self.0, true).await?;
+            tracing::info!("the cluster now encrypts its backups; nodes without a key upload no data");
+            Ok(Next::Idle)
+        })
+    }
 }
 
 struct KeyCheck {

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 
 use super::frontiers::Frontiers;
 use super::history::{AuditedLocations, ForkChecks};
+use super::key_check::ClusterRule;
 use super::{TRANSFERS_MAX, off_runtime, store};
 
 const REPORT_WAIT: Duration = Duration::from_secs(10);
@@ -42,11 +43,11 @@ impl ObjectStores {
         Arc::new(Self {
             started: node.now(),
             frontiers: Frontiers::load(&node),
+            clients: store::Stores::new(Arc::new(ClusterRule(Arc::clone(node.catalog())))),
             node,
             hub_names: HubNames::default(),
             audited: tokio::sync::Mutex::default(),
             fork_checks: ForkChecks::default(),
-            clients: store::Stores::default(),
             stagings: Semaphore::new(TRANSFERS_MAX),
             staging_locks: Mutex::default(),
         })

@@ -13,11 +13,14 @@ use super::{Location, ObjectStores, mounts, off_runtime, require_cluster_version
 
 /// A change of a backup location whose store has passed the probe.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent findings")]
 pub struct PreparedBackup {
     /// An empty hub means the cluster default, and an empty URL disables backup.
     pub command: SetBackup,
     /// Whether the URL names a directory that is no store yet.
     is_new: bool,
+    /// Whether the cluster has encrypted its backups, and no node has a key any more.
+    ends_encryption: bool,
 }
 
 impl ObjectStores {
@@ -30,7 +33,7 @@ impl ObjectStores {
             require_cluster_version(&self.node).await?;
             let command = SetBackup { nonce: self.nonce(), ..command };
             if command.url.is_empty() {
-                return Ok(PreparedBackup { command, is_new: false });
+                return Ok(PreparedBackup { command, is_new: false, ends_encryption: false });
             }
             let location = command.url.parse::<Location>()?;
             if !(1..=KEEP_DAYS_MAX).contains(&command.keep_days) {
@@ -52,20 +55,19 @@ impl ObjectStores {
             // A location that is in use and looks new is not mounted.
             let is_unused = self.hubs_backed_up_to(url).await?.is_empty();
             let parent = self.inspect_directory(&location).await?.filter(|_| is_unused);
-            match &parent {
-                Some(parent) => self.probe_in(parent.clone()).await?,
+            let key = match &parent {
+                Some(parent) => self.probe_in(parent.clone()).await.map(|()| None)?,
                 None => {
                     Box::pin(self.check_store(url)).await?;
-                    self.probe(url).await?;
+                    self.probe(url).await?
                 }
-            }
-            if !matches!(self.check_key(url).await, Ok(Some(_))) {
-                Box::pin(self.check_same_keys()).await?;
-            }
+            };
+            let ends_encryption = key.is_none() && Box::pin(self.check_same_keys()).await?;
             Box::pin(self.check_link_move(&command.hub, url, parent.is_some())).await?;
             Ok(PreparedBackup {
                 command: SetBackup { url: url.to_owned(), ..command },
                 is_new: parent.is_some(),
+                ends_encryption,
             })
         })
     }
@@ -83,10 +85,10 @@ impl ObjectStores {
         Ok(tokio::time::timeout(limit, inspect).await.map_err(late)??)
     }
 
-    async fn probe(&self, url: &str) -> Result<(), OperationError> {
+    /// Returns the id of the location's key, if it has one.
+    async fn probe(&self, url: &str) -> Result<Option<String>, OperationError> {
         self.bucket(url)?.probe(self.node.platform().entropy.next_u64()).await?;
-        self.client(url)?.current_key().await?;
-        Ok(())
+        Ok(self.client(url)?.current_key().await?)
     }
 
     /// Probes a file system with a temporary store.
@@ -104,12 +106,12 @@ impl ObjectStores {
         Box::pin(async move {
             self.inspect_directory(&url.parse()?).await?;
             self.client(url)?.initialize().await?;
-            self.probe(url).await
+            self.probe(url).await.map(drop)
         })
     }
 
-    /// Sets up a new store. It must be called unless the catalog has certainly refused the command.
-    pub fn activate_backup<'a>(&'a self, prepared: &'a PreparedBackup) -> BoxFuture<'a, ()> {
+    /// Sets up a new store, and may return a warning. It must be called unless the catalog has certainly refused.
+    pub fn activate_backup<'a>(&'a self, prepared: &'a PreparedBackup) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
             let url = &prepared.command.url;
             // The archivers report a store that is still missing, with its remedy.
@@ -118,6 +120,7 @@ impl ObjectStores {
             {
                 tracing::warn!(code = error.code().id, url, %error, "the backup store could not be set up");
             }
+            if prepared.ends_encryption { Some(self.end_encryption().await) } else { None }
         })
     }
 
@@ -136,19 +139,18 @@ impl ObjectStores {
     }
 }
 
-/// Probes a location and commits the command. An empty URL disables backup.
+/// Probes a location and commits the command. An empty URL disables backup. It may return a warning.
 pub fn set_backup<'a>(
     stores: &'a ObjectStores,
     command: SetBackup,
     by: &'a str,
-) -> BoxFuture<'a, Result<(), OperationError>> {
+) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
     Box::pin(async move {
         let (hub, prepared) = (command.hub.clone(), stores.prepare_backup(command).await?);
         let command = Command::SetBackup(prepared.command.clone());
         let outcome = stores.node.catalog().change_hub(&hub, audited(by, command)).await;
-        if matches!(outcome, Ok(_) | Err(HubError::Unavailable(_))) {
-            stores.activate_backup(&prepared).await;
-        }
+        let may_be_committed = matches!(outcome, Ok(_) | Err(HubError::Unavailable(_)));
+        let warning = if may_be_committed { stores.activate_backup(&prepared).await } else { None };
         outcome?;
         Box::pin(stores.await_link_move(&hub, &prepared.command.url)).await?;
         if !hub.is_empty()
@@ -156,6 +158,6 @@ pub fn set_backup<'a>(
         {
             tracing::debug!(hub, %why, "the catalog leader will configure the partitions");
         }
-        Ok(())
+        Ok(warning)
     })
 }

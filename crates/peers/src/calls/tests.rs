@@ -114,6 +114,7 @@ fn hub() -> HubView {
 
 const CLUSTER_SETTINGS: ClusterSettings = ClusterSettings {
     backup_generation: 3,
+    encrypts_backups: false,
     upgrades_version: 6,
     recovery_version: 4,
     drills_version: 9,

@@ -33,6 +33,8 @@ pub const TAKEOVER_SINCE: u32 = 6;
 /// The cluster version that moving a link, a failover without the store, a [`PendingFence`] and a hub's former
 /// locations need.
 pub const RELOCATION_SINCE: u32 = 6;
+/// The cluster version that [`super::ClusterSettings::encrypts_backups`] needs.
+pub const ENCRYPTION_SINCE: u32 = 6;
 /// How many former backup locations a hub remembers.
 const FORMER_LOCATIONS_MAX: usize = 8;
 /// Retention period unless the operator sets another.
@@ -153,6 +155,11 @@ impl State<'_> {
         self.configure_backup(&mut row, command);
         self.store(&row)?;
         Ok(Reply::Done(row.view()))
+    }
+
+    pub(super) fn encrypt_backups(&mut self, is_on: bool) -> Reply {
+        self.meta.cluster_settings.get_or_insert_default().encrypts_backups = is_on;
+        Reply::Noted
     }
 
     /// Classifies a change by whether less can be restored afterwards.

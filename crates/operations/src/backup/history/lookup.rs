@@ -54,6 +54,7 @@ impl BackupService {
                 origin.taken_url().clone_into(&mut url);
                 histories = self.stores.histories(&url, name).await?;
             }
+            self.stores.client(&url)?.forget_key_records();
             let mut found = HubHistory { url, histories, only: selector.archive.clone(), newest: None };
             if let Some(own) = own {
                 let bucket = self.stores.bucket(&found.url)?;

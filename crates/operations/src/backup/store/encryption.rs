@@ -4,7 +4,6 @@
 //! keys, so the newest key reads everything. A node that lacks it can neither write nor delete data. Otherwise it would
 //! extend the archive with plaintext, or with objects that no other node can restore.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -60,10 +59,11 @@ struct Seen {
     keys: Vec<Key>,
     /// The newest current key. Intact records always hold it.
     current: Option<Key>,
-    /// Why this node, which has no key, may not write an archive here. That holds even if the store is emptied.
-    refusal: Option<Error>,
-    /// The descriptors of the archives that began while the location had no key.
-    unencrypted: BTreeSet<String>,
+}
+
+/// Tells a node without a key whether its cluster lets it write plaintext.
+pub(in crate::backup) trait PlaintextRule: std::fmt::Debug + Send + Sync {
+    fn check(&self) -> Result<(), Error>;
 }
 
 /// Wraps every store, also without keys, so that a missing key is named.
@@ -72,13 +72,20 @@ pub(super) struct Encrypted {
     store: Arc<dyn Store>,
     /// The node's key file.
     own: Result<Vec<Key>, Error>,
+    /// `None` for a reader that is no node.
+    rule: Option<Arc<dyn PlaintextRule>>,
     clock: Arc<dyn Clock>,
     seen: Mutex<Seen>,
 }
 
 impl Encrypted {
-    pub(super) fn new(store: Arc<dyn Store>, own: Result<Vec<Key>, Error>, clock: Arc<dyn Clock>) -> Self {
-        Self { store, own, clock, seen: Mutex::default() }
+    pub(super) fn new(
+        store: Arc<dyn Store>,
+        own: Result<Vec<Key>, Error>,
+        rule: Option<Arc<dyn PlaintextRule>>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self { store, own, rule, clock, seen: Mutex::default() }
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
@@ -149,24 +156,15 @@ impl Encrypted {
         if is_known { Ok(records) } else { self.authorize(records) }
     }
 
-    /// Fails if the location has a key. That precedes the descriptors, so the cache serves only a known archive.
-    async fn allow_plaintext(&self, path: &str) -> Result<(), Error> {
-        self.seen().refusal.clone().map_or(Ok(()), Err)?;
-        let Some(descriptor) = archive::descriptor_of(path) else {
-            return self.current_key().await.map(drop);
-        };
-        let is_known = self.seen().unencrypted.contains(&descriptor);
-        let outcome =
-            if is_known { self.writable().await.map(drop) } else { self.current_key().await.map(drop) };
-        match &outcome {
-            Ok(()) => drop(self.seen().unencrypted.insert(descriptor)),
-            // Without the descriptor, another store may be mounted in this one's place.
-            Err(error @ Error::Key(_)) if self.store.exists(&descriptor).await? => {
-                self.seen().refusal = Some(error.clone());
-            }
-            Err(_) => {}
-        }
-        outcome
+    /// Fails if the location or the cluster has a key. The location's refusal comes first, because it names the key.
+    async fn allow_plaintext(&self) -> Result<(), Error> {
+        self.writable().await?;
+        self.rule.as_ref().map_or(Ok(()), |it| it.check())
+    }
+
+    /// Makes the next use of a retired key depend on the records that the store has then.
+    pub(super) fn forget_records(&self) {
+        self.seen().records.take_if(|it| it.keys.len() > 1);
     }
 
     /// The keys that the records must hold, the current one first. A retired key does not return, even if they are lost.
@@ -197,7 +195,7 @@ impl Encrypted {
 
     /// Introduces the node's first key if the location has never used it.
     async fn key_for(&self, path: &str) -> Result<Option<Key>, Error> {
-        let Some(first) = self.own()?.first() else { return self.allow_plaintext(path).await.map(|()| None) };
+        let Some(first) = self.own()?.first() else { return self.allow_plaintext().await.map(|()| None) };
         let mut records = self.writable().await?;
         let keys = self.wanted_keys(first, &records);
         if keys != records.keys {
@@ -219,7 +217,7 @@ impl Encrypted {
     }
 
     async fn encrypt(&self, path: &str, bytes: Bytes) -> Result<Bytes, Error> {
-        // No upload precedes its archive's descriptor, so this stops the nodes that have no key in time.
+        // A location has its key before its first archive, so other clusters never take it for unencrypted.
         if path.starts_with("archives/") && self.own.as_ref().is_ok_and(|it| !it.is_empty()) {
             match self.key_for(path).await {
                 Ok(_) | Err(Error::Key(_)) => {}

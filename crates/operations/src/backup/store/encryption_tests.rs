@@ -8,7 +8,7 @@ use platform::fault::SimClock;
 
 use super::Client as _;
 use super::directory_tests::MountPoint;
-use super::encryption::{Encrypted, RECORDS_TTL};
+use super::encryption::{Encrypted, PlaintextRule, RECORDS_TTL};
 use super::keys::{self, Ciphertext, Key};
 
 const TEXT: &str = "a customer's address";
@@ -31,7 +31,12 @@ impl Site {
     }
 
     fn node(&self, keys: &[u8]) -> Encrypted {
-        Encrypted::new(self.raw.clone(), Ok(keys.iter().copied().map(key).collect()), self.clock.clone())
+        Encrypted::new(
+            self.raw.clone(),
+            Ok(keys.iter().copied().map(key).collect()),
+            None,
+            self.clock.clone(),
+        )
     }
 
     /// Writes an object, and returns the id of the key that was used.
@@ -83,7 +88,8 @@ async fn a_node_without_the_key_touches_no_data_and_is_still_fenced() {
         }
         assert_eq!(node.get("recoveries/c").await, Ok(Some(TEXT.into())));
     }
-    let unreadable = Encrypted::new(site.raw.clone(), Err(Error::Key("no file".into())), site.clock.clone());
+    let unreadable =
+        Encrypted::new(site.raw.clone(), Err(Error::Key("no file".into())), None, site.clock.clone());
     assert_eq!(site.write(&unreadable, path).await, Err(Error::Key("no file".into())));
     assert_eq!(site.node(&[1]).get(path).await, Ok(Some(TEXT.into())));
 }
@@ -123,19 +129,39 @@ async fn a_lost_key_returns_with_its_record_or_from_a_key_file() {
     assert_eq!(site.node(&[2]).get(old).await, Ok(Some(TEXT.into())));
 }
 
-#[tokio::test]
-async fn no_plaintext_enters_a_new_archive_or_an_emptied_store() {
-    let site = Site::new("no-plaintext").await;
-    let (keyless, late) = (site.node(&[]), site.node(&[]));
-    assert_eq!((keyless.current_key().await, late.current_key().await), (Ok(None), Ok(None)));
-    assert_eq!(site.write(&site.node(&[1]), "archives/a").await, Ok(None));
-    assert!(matches!(site.write(&keyless, "data/a/1/0/head").await, Err(Error::Key(_))));
-    assert!(matches!(site.write(&late, "catalogs/1").await, Err(Error::Key(_))));
+#[derive(Debug)]
+struct Forbidden;
 
-    site.raw.delete("keys/00000000000000000001").await.unwrap();
+impl PlaintextRule for Forbidden {
+    fn check(&self) -> Result<(), Error> {
+        Err(Error::Key("forbidden".into()))
+    }
+}
+
+#[tokio::test]
+async fn the_cluster_forbids_plaintext_whatever_the_store_holds() {
+    let site = Site::new("no-plaintext").await;
+    let keyless = Encrypted::new(site.raw.clone(), Ok(vec![]), Some(Arc::new(Forbidden)), site.clock.clone());
+    assert_eq!(site.write(&keyless, "archives/a").await, Ok(None));
+    for path in ["catalogs/1", "data/a/1/0/head"] {
+        assert_eq!(site.write(&keyless, path).await, Err(Error::Key("forbidden".into())));
+    }
+    site.write(&site.node(&[1]), "archives/b").await.unwrap();
     site.clock.advance(RECORDS_TTL);
-    assert!(matches!(site.write(&keyless, "data/a/1/0/head").await, Err(Error::Key(_))));
-    assert_eq!(site.write(&late, "catalogs/1").await, Ok(None), "it has met no encrypted archive");
+    let refusal = site.write(&keyless, "catalogs/1").await;
+    assert!(matches!(&refusal, Err(Error::Key(why)) if why.contains(&key(1).id())), "{refusal:?}");
+}
+
+#[tokio::test]
+async fn a_lookup_does_not_rely_on_a_cached_key_that_the_store_has_lost() {
+    let (site, old) = (Site::new("cached-key").await, "catalogs/1");
+    site.write(&site.node(&[1]), old).await.unwrap();
+    site.write(&site.node(&[2, 1]), "catalogs/2").await.unwrap();
+    let node = site.node(&[2]);
+    assert_eq!(node.get(old).await, Ok(Some(TEXT.into())));
+    site.raw.delete("keys/00000000000000000002").await.unwrap();
+    node.forget_records();
+    assert!(matches!(node.get(old).await, Err(Error::Key(_))));
 }
 
 #[tokio::test]

@@ -33,6 +33,7 @@ use runtime::config;
 use runtime::observe::codes;
 
 use self::encryption::Encrypted;
+pub(super) use self::encryption::PlaintextRule;
 use self::keys::Key;
 use self::location::Backend;
 pub use self::location::Location;
@@ -83,6 +84,11 @@ impl Connection {
         self.encrypted.repair_records(archive).await
     }
 
+    /// Reads that follow need the key records that the store has now.
+    pub(super) fn forget_key_records(&self) {
+        self.encrypted.forget_records();
+    }
+
     pub(super) async fn initialize(&self) -> Result<(), Error> {
         self.client.initialize().await
     }
@@ -103,7 +109,10 @@ pub(super) fn key_ids(config: &config::Backup, disk: &dyn Disk) -> Result<Vec<St
 
 /// Connections by URL.
 #[derive(Default)]
-pub(super) struct Stores(Mutex<BTreeMap<String, Arc<Connection>>>);
+pub(super) struct Stores {
+    connections: Mutex<BTreeMap<String, Arc<Connection>>>,
+    rule: Option<Arc<dyn PlaintextRule>>,
+}
 
 impl std::fmt::Debug for Stores {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -112,6 +121,10 @@ impl std::fmt::Debug for Stores {
 }
 
 impl Stores {
+    pub(super) fn new(rule: Arc<dyn PlaintextRule>) -> Self {
+        Self { connections: Mutex::default(), rule: Some(rule) }
+    }
+
     /// Reads the files on every call, so that credentials, CAs and keys can be rotated without a restart.
     pub(super) fn connect(
         &self,
@@ -135,7 +148,7 @@ impl Stores {
         };
         let (options, keys) =
             (options.map_err(invalid)?, keys::load(config.encryption_key_file.as_deref(), disk));
-        let mut connections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = connections.get(url).filter(|it| it.options == options && it.keys == keys) {
             return Ok(Arc::clone(known));
         }
@@ -145,7 +158,8 @@ impl Stores {
         for why in unknown.chain(options.ineffective()) {
             tracing::warn!(code = codes::BACKUP_URL_INVALID.id, url, why, "a store option has no effect");
         }
-        let encrypted = Arc::new(Encrypted::new(client.clone(), keys.clone(), Arc::new(RealClock::new())));
+        let clock = Arc::new(RealClock::new());
+        let encrypted = Arc::new(Encrypted::new(client.clone(), keys.clone(), self.rule.clone(), clock));
         let connection = Arc::new(Connection { client, encrypted, options, keys });
         if connections.len() >= CONNECTIONS_MAX {
             connections.clear();

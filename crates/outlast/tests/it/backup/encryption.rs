@@ -2,6 +2,9 @@
 
 use super::*;
 use crate::cluster::Cluster;
+use crate::until::until_it_is;
+
+const SECRET: &str = "qZ7kPw3XvJ9mT2yB";
 
 fn write_keys(file: &Path, digits: &[&str]) {
     replace_file(file, &Vec::from_iter(digits.iter().map(|it| it.repeat(64))).join("\n"));
@@ -38,9 +41,60 @@ fn a_new_location_is_refused_while_the_nodes_have_different_keys() {
     create(cluster.nodes[0].server(), "default");
 }
 
+#[track_caller]
+fn assert_hidden(store: &Path, text: &str) {
+    Program::start(Command::new("grep").args(["-r", text]).arg(store)).failed_with(1);
+}
+
+#[test]
+fn nodes_without_the_key_upload_no_plaintext_while_the_one_with_it_is_down() {
+    let scratch = Scratch::new();
+    let mut cluster = Cluster::of_three_with(FREQUENT);
+    let (store, new) = (scratch.join("store"), scratch.join("new"));
+    cluster.has_leaders();
+    run(cluster.nodes[0].server(), "hub create orders --partitions 1");
+    run(cluster.nodes[0].server(), &format!("backup enable orders --to {}", file_url(&store)));
+    create(cluster.nodes[0].server(), "orders");
+    cluster.kill(2);
+    cluster.nodes[2].settings = settings([key_file(&scratch.join("keys"), "a")]);
+    cluster.start_again(2);
+    until_it_is(|| cluster.nodes[2].log(), |log| log.contains("the cluster now encrypts its backups"));
+    for node in 0..2 {
+        wait_for_problem(cluster.nodes[node].server(), &json!("OL-6040"));
+    }
+    cluster.kill(2);
+
+    let (server, enable) =
+        (cluster.nodes[0].server(), format!("backup enable orders --to {}", file_url(&new)));
+    start(server, "orders", SECRET);
+    refused(server, "backup create orders", "OL-6040");
+    refused(server, &enable, "n3 does not respond");
+    assert_hidden(&store, SECRET);
+    assert!(!new.exists());
+}
+
+#[test]
+fn encryption_outlasts_the_key_records_and_the_setting_until_an_operator_ends_it() {
+    let scratch = Scratch::new();
+    let BackedUp { mut server, store, scratch: node, .. } =
+        BackedUp::start(1, settings([key_file(&scratch.join("keys"), "a")]));
+    server.stop();
+    std::fs::remove_dir_all(store.join("keys")).unwrap();
+    let server = Server::start_with(&node.join("data"), FREQUENT);
+    start(&server, "orders", SECRET);
+    refused(&server, "backup create orders", "OL-6040");
+    refused(&server, "backup create orders --new-store", "OL-6040");
+    assert_hidden(&store, SECRET);
+
+    let enabled = run(&server, &format!("backup enable orders --to {}", file_url(&scratch.join("new"))));
+    assert!(enabled["warnings"].to_string().contains("no longer encrypted"), "{enabled}");
+    wait_for_problem(&server, &Value::Null);
+    create(&server, "orders");
+    assert_eq!(run(&server, "backup verify orders")["instances"], 2);
+}
+
 #[test]
 fn an_archive_is_encrypted_and_rotated_and_only_its_key_restores_it() {
-    const SECRET: &str = "qZ7kPw3XvJ9mT2yB";
     let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     server.stop();
     let (keys, other_keys, url) = (scratch.join("keys"), scratch.join("other-keys"), file_url(&store));
@@ -60,7 +114,7 @@ fn an_archive_is_encrypted_and_rotated_and_only_its_key_restores_it() {
     assert_ne!(key_id(&server), retired);
     assert_eq!(objects(&store, "snapshots").len(), 1, "a wrong key is not healed like damage");
     server.kill();
-    Program::start(Command::new("grep").args(["-r", SECRET]).arg(&store)).failed_with(1);
+    assert_hidden(&store, SECRET);
 
     let other = Server::start_with(&scratch.join("other"), settings([key_file(&other_keys, "a")]));
     for command in [

@@ -52,7 +52,7 @@ super::codes! { LINK_CODES
         "To make this cluster the standby, run `outlast link delete HUB` on the owner, and repeat the command."
     }
     Error BACKUP_KEY "OL-6040" "backup encryption key is wrong or missing" {
-        "The backup is encrypted with a key that the node's `backup.encryption_key_file` does not hold, or that file cannot be read."
+        "The backup is encrypted with a key that the node's `backup.encryption_key_file` does not hold, or that file cannot be read. Or the cluster encrypts its backups, and the node has no key."
         "The backup is not damaged. This node cannot restore, extend or prune it. Task hubs keep accepting writes."
         "Put the key that the message names into `backup.encryption_key_file` on every node. Nodes reread the file without a restart. If the key is lost, back up to a new URL."
     }
