@@ -36,10 +36,17 @@ async fn discover(bucket: &Bucket, id: &str, lineages: BTreeSet<u64>) -> Result<
 impl Histories {
     /// Returns the damage by archive id. Each of those archives is then in [`Self::archives`], so that it can be listed,
     /// marked and deleted, but its descriptor may be a stand-in from which nothing may be restored.
-    pub async fn find_lost(&mut self, bucket: &Bucket) -> Result<BTreeMap<String, Error>, Error> {
+    pub async fn find_lost(
+        &mut self,
+        bucket: &Bucket,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<BTreeMap<String, Error>, Error> {
         let records =
             self.all.iter().flat_map(|it| it.archives().into_iter().map(move |record| (it, record)));
-        let checks: Vec<_> = records.map(|(history, record)| self.check(bucket, history, record)).collect();
+        let checks: Vec<_> = records
+            .filter(|it| is_wanted(&it.1.archive))
+            .map(|(history, record)| self.check(bucket, history, record))
+            .collect();
         let mut lost = BTreeMap::new();
         for (archive, descriptor, error) in try_join_all(checks).await?.into_iter().flatten() {
             lost.insert(archive.id.clone(), error);

@@ -6,7 +6,7 @@ use api::{ArchiveCheck, ArchiveList, BackupArchive, SCHEMA, TimeRange};
 use archive::objects::{Descriptor, Verification};
 use archive::{Archive, Error, Timeline, show_time};
 use engine::time::Timestamp;
-use futures_util::future::{BoxFuture, join_all, try_join, try_join_all};
+use futures_util::future::{BoxFuture, FutureExt as _, join_all, ready, try_join, try_join_all};
 use procedures::OperationError;
 use runtime::observe::codes;
 
@@ -29,16 +29,15 @@ impl BackupService {
     ) -> BoxFuture<'a, Result<ArchiveList, OperationError>> {
         Box::pin(async move {
             let (now, mut history) = (self.now(), self.history(selector).await?);
-            let lost = Box::pin(history.histories.find_lost(&self.stores.bucket(&history.url)?)).await?;
+            let lost = self.find_lost(&mut history).await?;
             let (opened, mut archives, mut budget) = (history.archives(), Vec::new(), READ_BUDGET);
             for some in opened.chunks(CONCURRENT_ARCHIVES) {
-                let loads: Vec<_> = some
-                    .iter()
-                    .map(|it| Box::pin(Survey::load(&it.0, history.replaced_at(&it.0.id), presence_only)))
-                    .collect();
+                let loads = Vec::from_iter(some.iter().map(|(archive, _)| match lost.get(&archive.id) {
+                    Some(error) => ready(Err(error.clone())).boxed(),
+                    None => Survey::load(archive, history.replaced_at(&archive.id), presence_only).boxed(),
+                }));
                 let mut reports = Vec::new();
                 for (mut survey, (_, descriptor)) in join_all(loads).await.into_iter().zip(some) {
-                    survey = lost.get(&descriptor.archive).cloned().map_or(survey, Err);
                     if let Ok(survey) = &mut survey {
                         survey.reserve(&mut budget);
                     }

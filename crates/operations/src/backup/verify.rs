@@ -1,8 +1,10 @@
 //! Verifies a backup: reads every object that a restore point needs, and restores one point into scratch files.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use archive::damage::{self, Markers};
+use archive::objects::Descriptor;
 use archive::stage::{Meter, stage_hub};
 use archive::{Archive, Error, Timeline};
 use engine::catalog::HubView;
@@ -75,22 +77,10 @@ impl BackupService {
             staged => staged,
         };
         let (mut audited, mut history) = (Ok(()), self.history(selector).await?);
-        let lost = Box::pin(history.histories.find_lost(&self.stores.bucket(&history.url)?)).await?;
-        for (archive, descriptor) in history.archives() {
-            let may_write = Box::pin(self.stores.may_pin(&archive)).await;
-            if let Some(error) = lost.get(&archive.id) {
-                audited =
-                    audited.and(report_once(&archive, error.clone(), may_write).await.map_err(Into::into));
-                continue;
-            }
-            let (source, meter) = (archive.clone(), Arc::clone(&meter));
-            let here = staged.as_ref().ok().filter(|it| it.point.archive.id == archive.id);
-            let (cut, met) =
-                here.map(|it| (it.point.cut.points.clone(), it.worked_around.clone())).unwrap_or_default();
-            let work = async move || {
-                Ok(read_archive(&source, &descriptor.cluster, (&cut, met), &meter, may_write).await?)
-            };
-            audited = audited.and(self.stores.staging(&archive, work).await);
+        let lost = self.find_lost(&mut history).await?;
+        for opened in history.archives() {
+            let here = staged.as_ref().ok().filter(|it| it.point.archive.id == opened.0.id);
+            audited = audited.and(Box::pin(self.audit(opened, &lost, here, Arc::clone(&meter))).await);
         }
         if let Some(view) = own {
             // Replaces a damaged snapshot of the current catalog. If none is left, the check below fails.
@@ -99,6 +89,28 @@ impl BackupService {
         let verified = audited.and(staged)?;
         verified.point.archive.bucket.catalog_at(&verified.point.descriptor.cluster, None).await?;
         Ok(verified)
+    }
+
+    /// Fails if an archive is lost or damaged, unless that is marked. `staged` is a cut of it that was just read.
+    async fn audit(
+        &self,
+        (archive, descriptor): (Archive, Descriptor),
+        lost: &BTreeMap<String, Error>,
+        staged: Option<&Verified>,
+        meter: Arc<Meter>,
+    ) -> Result<(), OperationError> {
+        let may_write = Box::pin(self.stores.may_pin(&archive)).await;
+        if let Some(error) = lost.get(&archive.id) {
+            let markers = Markers::load(&archive).await?;
+            return Ok(fail_once(&archive, &markers, vec![error.clone()], may_write).await?);
+        }
+        let (cut, met) =
+            staged.map(|it| (it.point.cut.points.clone(), it.worked_around.clone())).unwrap_or_default();
+        let source = archive.clone();
+        let work = async move || {
+            Ok(read_archive(&source, &descriptor.cluster, (&cut, met), &meter, may_write).await?)
+        };
+        self.stores.staging(&archive, work).await
     }
 
     /// Records the time that was verified or the failure, and requests a new snapshot after damage.
@@ -159,30 +171,31 @@ async fn read_archive(
     found.retain(|error| error.object().is_none());
     found.extend(Timeline::load(archive).await?.audit(Some(meter), staged).await?);
     found.extend(archive.bucket.audit_catalogs(cluster).await?);
-    if !may_write {
-        return found.into_iter().find(|error| !markers.has(error)).map_or(Ok(()), Err);
+    let outcome = fail_once(archive, &markers, found.clone(), may_write).await;
+    if may_write {
+        // A marker that stays costs readers one request.
+        drop(markers.retain(archive, &found).await);
     }
-    let outcome = mark_new(archive, &markers, found.clone()).await;
-    // A marker that stays costs readers one request.
-    drop(markers.retain(archive, &found).await);
     outcome
-}
-
-/// Fails with the loss of a whole archive, unless that is marked.
-async fn report_once(archive: &Archive, error: Error, may_write: bool) -> Result<(), Error> {
-    let markers = Markers::load(archive).await?;
-    if may_write || markers.has(&error) { mark_new(archive, &markers, vec![error]).await } else { Err(error) }
 }
 
 /// Like [`read_archive`], but it only lists the objects.
 pub(super) async fn list_archive(archive: &Archive) -> Result<(), Error> {
     let found = Timeline::load(archive).await?.audit(None, &[]).await?;
-    mark_new(archive, &Markers::load(archive).await?, found).await
+    fail_once(archive, &Markers::load(archive).await?, found, true).await
 }
 
-async fn mark_new(archive: &Archive, markers: &Markers, mut found: Vec<Error>) -> Result<(), Error> {
+/// Fails with the damage that is not marked yet, and marks it.
+async fn fail_once(
+    archive: &Archive,
+    markers: &Markers,
+    mut found: Vec<Error>,
+    may_write: bool,
+) -> Result<(), Error> {
     found.retain(|error| !markers.has(error));
-    // Without write access, every verification reports it again.
-    drop(damage::mark(archive, &found).await);
+    if may_write {
+        // Without write access, every verification reports it again.
+        drop(damage::mark(archive, &found).await);
+    }
     found.into_iter().next().map_or(Ok(()), Err)
 }

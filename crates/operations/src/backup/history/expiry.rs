@@ -84,26 +84,13 @@ impl BackupService {
         meter: &'a Meter,
     ) -> BoxFuture<'a, Result<ExpiryReceipt, OperationError>> {
         Box::pin(async move {
-            let (named, from) = (&request.archives, request.from.clone());
-            let selector = Selector { hub: hub.to_owned(), from, archive: named.first().cloned(), at: None };
-            let mut found = match self.history(&selector).await {
-                Err(OperationError::Archive(error)) if error.is_damage() => {
-                    self.history(&Selector { archive: None, ..selector }).await?
-                }
-                found => found?,
+            let selector =
+                Selector { hub: hub.to_owned(), from: request.from.clone(), ..Selector::default() };
+            let named = &request.archives;
+            let mut found = match named.is_empty() {
+                true => self.history(&selector).await?,
+                false => Box::pin(self.find_named(&selector, named)).await?,
             };
-            if !named.is_empty() {
-                found.histories = self.stores.histories(&found.url, hub).await?;
-                // Only by name: the retention period was in the descriptor, which the operator may still put back.
-                Box::pin(found.histories.find_lost(&self.stores.bucket(&found.url)?)).await?;
-            }
-            if let Some(id) = named.iter().find(|id| found.histories.of_archive(id).is_none()) {
-                return Err(Error::NoRestorePoint(format!(
-                    "{} holds no archive {id:?} of {hub:?}",
-                    found.url
-                ))
-                .into());
-            }
             self.stores.check_not_rehearsed(&found.url).await?;
             let archives = self.plan_expiry(&found, named).await?;
             if let Some(ArchiveExpiry { archive, kept: Some(why), .. }) =
@@ -124,6 +111,24 @@ impl BackupService {
             }
             Ok(ExpiryReceipt { url: found.url, archives, applied: !request.dry_run })
         })
+    }
+
+    /// Includes lost archives, which only a name deletes: the operator may still put their descriptors back.
+    async fn find_named(&self, selector: &Selector, named: &[String]) -> Result<HubHistory, OperationError> {
+        let mut found = self.all_histories(selector, &self.stores.local_catalog().await?).await?;
+        let HubHistory { url, histories, .. } = &mut found;
+        histories.find_lost(&self.stores.bucket(url)?, |id| named.iter().any(|it| it == id)).await?;
+        for id in named {
+            if let Some(error) = histories.unreadable.get(id).filter(|_| !histories.archives.contains_key(id))
+            {
+                return Err(error.clone().into());
+            }
+            if histories.of_archive(id).is_none() {
+                let why = format!("{url} holds no archive {id:?} of {:?}", selector.hub);
+                return Err(Error::NoRestorePoint(why).into());
+            }
+        }
+        Ok(found)
     }
 
     async fn plan_expiry(

@@ -1,8 +1,9 @@
 //! Finds the history that a request names, and the archive that holds a time.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use archive::history::{Histories, History, Record};
+use archive::history::{Histories, History, LocalCatalog, Record};
 use archive::objects::Descriptor;
 use archive::{Archive, Bucket, Error, RestoreRange, Timeline, show_time};
 use engine::time::Timestamp;
@@ -34,29 +35,9 @@ impl BackupService {
         Box::pin(async move {
             let (name, catalog) = (&selector.hub, self.stores.local_catalog().await?);
             let view = catalog.hubs.iter().find(|hub| hub.name == *name);
-            let own = view.map(|it| &it.backup).filter(|it| it.is_enabled());
             let origin = view.and_then(|it| it.origin.as_ref());
-            let link = catalog.backups.links.iter().find(|it| it.hub == *name);
-            let url = (selector.from.as_ref())
-                .or(own.map(|it| &it.url))
-                .or(link.map(|it| &it.url))
-                .or(origin.filter(|it| it.rehearsal).map(|it| &it.url))
-                .or(catalog.backups.default.as_ref().map(|it| &it.url))
-                .ok_or_else(|| OperationError::Disabled(name.clone()))?;
-            let mut url = url.parse::<Location>()?.url().to_owned();
-            let mut histories = self.stores.histories(&url, name).await?;
-            // Until its takeover, a hub has nothing in its own location.
-            if let Some(origin) = origin.filter(|it| it.supersedes && selector.from.is_none())
-                && let Some(view) = view.filter(|it| it.deleted.is_none() && origin.taken_url() != url)
-                && histories.of_archive(&view.backup.archive).is_none()
-                && crate::backup::awaits_takeover(view, &self.node.current_hub(name).await?.1).await?
-            {
-                origin.taken_url().clone_into(&mut url);
-                histories = self.stores.histories(&url, name).await?;
-            }
-            self.stores.client(&url)?.forget_key_records();
-            let mut found = HubHistory { url, histories, only: selector.archive.clone(), newest: None };
-            if let Some(own) = own {
+            let mut found = Box::pin(self.all_histories(selector, &catalog)).await?;
+            if let Some(own) = view.map(|it| &it.backup).filter(|it| it.is_enabled()) {
                 let bucket = self.stores.bucket(&found.url)?;
                 found.include(&bucket, name, &own.archive).await?;
                 let is_starting = view.is_some_and(|it| it.deleted.is_none())
@@ -72,6 +53,49 @@ impl BackupService {
                 current.as_deref(),
             )?;
             Ok(found)
+        })
+    }
+
+    /// Chooses the location, and reads the histories of all hubs there that have the selector's name.
+    pub(super) async fn all_histories(
+        &self,
+        selector: &Selector,
+        catalog: &LocalCatalog,
+    ) -> Result<HubHistory, OperationError> {
+        let name = &selector.hub;
+        let view = catalog.hubs.iter().find(|hub| hub.name == *name);
+        let own = view.map(|it| &it.backup).filter(|it| it.is_enabled());
+        let origin = view.and_then(|it| it.origin.as_ref());
+        let link = catalog.backups.links.iter().find(|it| it.hub == *name);
+        let url = (selector.from.as_ref())
+            .or(own.map(|it| &it.url))
+            .or(link.map(|it| &it.url))
+            .or(origin.filter(|it| it.rehearsal).map(|it| &it.url))
+            .or(catalog.backups.default.as_ref().map(|it| &it.url))
+            .ok_or_else(|| OperationError::Disabled(name.clone()))?;
+        let mut url = url.parse::<Location>()?.url().to_owned();
+        let mut histories = self.stores.histories(&url, name).await?;
+        // Until its takeover, a hub has nothing in its own location.
+        if let Some(origin) = origin.filter(|it| it.supersedes && selector.from.is_none())
+            && let Some(view) = view.filter(|it| it.deleted.is_none() && origin.taken_url() != url)
+            && histories.of_archive(&view.backup.archive).is_none()
+            && crate::backup::awaits_takeover(view, &self.node.current_hub(name).await?.1).await?
+        {
+            origin.taken_url().clone_into(&mut url);
+            histories = self.stores.histories(&url, name).await?;
+        }
+        self.stores.client(&url)?.forget_key_records();
+        Ok(HubHistory { url, histories, only: selector.archive.clone(), newest: None })
+    }
+
+    /// See [`Histories::find_lost`]. It checks only the archives that lookups can return.
+    pub(in crate::backup) fn find_lost<'a>(
+        &'a self,
+        found: &'a mut HubHistory,
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Error>, OperationError>> {
+        Box::pin(async move {
+            let (bucket, only) = (self.stores.bucket(&found.url)?, found.only.as_deref());
+            Ok(found.histories.find_lost(&bucket, |id| only.is_none_or(|only| only == id)).await?)
         })
     }
 }
