@@ -51,7 +51,12 @@ impl BackupService {
             let selector =
                 Selector { hub: hub.name.clone(), archive: Some(archive.id.clone()), ..Selector::default() };
             match self.verify(&selector, Arc::default()).await {
-                Ok(_) => last = archive.verification().await?,
+                Ok(_) => {
+                    if let Some(damage) = Box::pin(self.verify_earlier(hub)).await? {
+                        self.record_verdict(hub, Err(damage)).await?;
+                    }
+                    last = archive.verification().await?;
+                }
                 Err(error @ OperationError::Hub(_)) => return Err(error),
                 Err(error) => return Ok(Some(error.record())),
             }

@@ -91,6 +91,34 @@ impl BackupService {
         Ok(verified)
     }
 
+    /// Reads the archives that a hub has written before its current one. Returns damage that was not marked yet.
+    pub(super) async fn verify_earlier(&self, view: &HubView) -> Result<Option<Error>, OperationError> {
+        let (own, selector) =
+            (&view.backup.archive, Selector { hub: view.name.clone(), ..Selector::default() });
+        let mut history = self.history(&selector).await?;
+        history.histories.all.retain(|it| it.is_written_by(own));
+        let (lost, mut damage) = (self.find_lost(&mut history).await?, None);
+        for opened in history.archives().into_iter().filter(|it| it.0.id != *own) {
+            let id = opened.0.id.clone();
+            // Damage that cannot be marked would fail every verification, and so stop the expiry of its archive.
+            if !Box::pin(self.stores.may_pin(&opened.0)).await {
+                continue;
+            }
+            match Box::pin(self.audit(opened, &lost, None, Arc::default())).await {
+                Err(OperationError::Archive(error)) if error.is_damage() => {
+                    let histories = self.history(&selector).await?.histories;
+                    let has_expired = histories.of_archive(&id).is_none_or(|it| it.is_expired(&id));
+                    damage = damage.or((!has_expired).then_some(error));
+                }
+                Err(why) => {
+                    tracing::warn!(code = why.code().id, archive = id, %why, "an earlier archive was not verified")
+                }
+                Ok(()) => {}
+            }
+        }
+        Ok(damage)
+    }
+
     /// Fails if an archive is lost or damaged, unless that is marked. `staged` is a cut of it that was just read.
     async fn audit(
         &self,

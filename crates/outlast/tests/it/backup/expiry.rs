@@ -76,6 +76,23 @@ fn a_lost_earlier_archive_is_listed_fails_one_verification_and_can_be_deleted() 
 }
 
 #[test]
+fn the_scheduled_verification_finds_damage_in_an_earlier_archive() {
+    let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let snapshot = objects(&store, "snapshots").remove(0);
+    let old = replace(&server);
+    server.stop();
+    std::fs::write(snapshot, "damaged").unwrap();
+
+    let mut server = Server::start_with(&scratch.join("data"), &[VERIFY_OFTEN]);
+    server.says("backup failed verification");
+    server.poll_json(&words("backup status orders"), |it| {
+        let verification = &it["hubs"][0]["verification"];
+        verification["at"].is_string() && verification["error"].is_null()
+    });
+    assert!(server.log().contains(&format!("data/{old}/1/0/snapshots")));
+}
+
+#[test]
 fn credentials_that_cannot_delete_cause_a_warning_and_lose_nothing() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     bucket.deny("node", &["delete"]);
