@@ -262,7 +262,7 @@ impl Partition {
     /// Gives an id to a request that no archived snapshot precedes, so that the next one holds its reply for a replay.
     fn keep_reply(&self, request: &mut Request) {
         let Some(state) = self.retained.state.as_ref().filter(|it| it.is_archiving()) else { return };
-        if state.progress.snapshot < state.progress.run.max(1)
+        if !state.progress.has_snapshot()
             && let Request::Partition(command) = request
             && let Some(id @ None) = command.request_mut()
             && let Machine::Partition { id: partition, .. } = self.machine

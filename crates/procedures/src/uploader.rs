@@ -224,7 +224,7 @@ impl<'a, H: Host> Uploader<'a, H> {
         if state.is_archiving() {
             self.host.record_caveats(&archive, &status).await?;
             let has_snapshot =
-                state.progress.snapshot >= state.progress.run.max(state.snapshot_wanted).max(1);
+                state.progress.has_snapshot() && state.progress.snapshot >= state.snapshot_wanted;
             match chain {
                 Some(Err(error)) => self.heal(&archive, &status, error).await?,
                 Some(Ok(Chain::Unknown)) if has_snapshot => {

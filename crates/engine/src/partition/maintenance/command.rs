@@ -128,6 +128,13 @@ pub struct ArchiveProgress {
     pub skews: Vec<ClockSkew>,
 }
 
+impl ArchiveProgress {
+    /// Whether an archived snapshot precedes the entries that are uploaded now.
+    pub fn has_snapshot(&self) -> bool {
+        self.snapshot >= self.run.max(1)
+    }
+}
+
 /// A difference between log time and a leader's clock.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ClockSkew {

@@ -176,8 +176,7 @@ impl Host for NodeHost<'_> {
         refuse_fork(&partitions)?;
         let is_current =
             partitions.iter().all(|it| it.state.is_archiving() && it.state.config.archive == archive);
-        let has_snapshots =
-            partitions.iter().all(|it| it.state.progress.snapshot >= it.state.progress.run.max(1));
+        let has_snapshots = partitions.iter().all(|it| it.state.progress.has_snapshot());
         let mut restorable = None;
         if is_current && has_snapshots && archive != self.link.record.archive {
             let placements =

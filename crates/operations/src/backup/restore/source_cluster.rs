@@ -55,7 +55,7 @@ impl<'a> Owners<'a> {
 
     /// The last record up to that time, of any cluster.
     fn head(&self, history: &'a History) -> Option<&'a Record> {
-        history.owners().rfind(|it| self.at.is_none_or(|at| it.time() <= at))
+        self.at.map_or_else(|| history.owners().next_back(), |at| history.at(at))
     }
 
     /// The clusters other than `own` that have taken a hub over from `cluster` here, and have no usable catalog.
