@@ -1,99 +1,47 @@
-//! Reads spans of a hub's archives, and reports the parts that the store does not hold.
+//! Finds the archives of a hub in all its locations, and how they descend from each other.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use api::Omission;
-use archive::history::{Cause, Histories, Record};
-use archive::restarts::Restart;
+use archive::history::{Histories, Record};
 use archive::stage::Meter;
-use archive::stage::salvage::{LogScan, is_continuation, kept_through};
-use archive::{Archive, Error, Timeline, link, show_time};
+use archive::stage::salvage::{is_continuation, kept_through};
+use archive::{Archive, Error, Timeline};
 use engine::catalog::HubView;
-use engine::catalog::backup::{Origin, RestoreJob, RestoreStage};
+use engine::catalog::backup::{Origin, RestoreStage};
 use engine::catalog::recovery::RecoveryJob;
-use engine::id::LogId;
-use engine::partition::command::Entry;
-use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED};
 use engine::recovery::Loss;
 use engine::time::Timestamp;
-use futures_util::future::LocalBoxFuture;
 use procedures::OperationError;
 
 use super::ancestry::{Ancestry, Bound, Span, founding_records};
 use super::moves::Moves;
-use super::span_reader::{Ends, SpanReader};
-use crate::backup::caveats::Caveats;
-use crate::backup::{BackupService, LOCATION_WAIT, manage};
+use crate::backup::{BackupService, LOCATION_WAIT};
 
-/// How long a running hub has to upload its pending entries.
-const FLUSH_WAIT: Duration = Duration::from_secs(30);
 /// How long two stores have to show that their logs connect.
 const CONTINUATION_WAIT: Duration = Duration::from_secs(30);
 
-/// An archived command that is not applied yet.
-pub(in crate::backup) struct Logged<'a> {
-    pub(in crate::backup) archive: &'a str,
-    pub(in crate::backup) partition: u32,
-    pub(in crate::backup) id: LogId,
-    pub(in crate::backup) entry: Entry,
-}
-
-/// Receives the commands of each partition in order, on a thread that may block.
-pub(in crate::backup) trait Visitor: Send + 'static {
-    /// Must apply the command to `scan`.
-    fn visit<'a>(
-        &'a mut self,
-        logged: Logged<'a>,
-        scan: &'a mut LogScan<'_>,
-    ) -> LocalBoxFuture<'a, Result<(), OperationError>>;
-}
-
-/// What a read has learned about its spans.
-#[derive(Debug, Default)]
-pub(in crate::backup) struct Coverage {
-    pub(in crate::backup) unknown: Vec<Omission>,
-    /// The last archive is complete through this time.
-    pub(super) through: Timestamp,
-    /// The archives of restored hubs that were replaced before their first thaw.
-    pub(super) unused: Vec<String>,
-    /// The archives that an older disk may have continued within their span.
-    pub(super) restarted: Vec<Restarted>,
-    /// Those of each archive.
-    pub(super) caveats: Vec<Caveats>,
-}
-
-/// An archive that an older disk may have continued.
-#[derive(Debug)]
-pub(super) struct Restarted {
-    pub(super) archive: String,
-    /// A time before that.
-    pub(super) exact_through: Timestamp,
-    /// The first restart after that time that its leaders have recorded.
-    pub(super) recorded: Option<Restart>,
-}
-
 /// The archives of one hub.
 pub(in crate::backup) struct HubLog<'a> {
-    service: &'a BackupService,
-    meter: Arc<Meter>,
+    pub(super) service: &'a BackupService,
+    pub(super) meter: Arc<Meter>,
     url: String,
     /// All hubs of the cluster, including soft-deleted ones.
-    hubs: Vec<HubView>,
+    pub(super) hubs: Vec<HubView>,
     /// The ids of the restores that have replaced a hub.
-    restores: Vec<u32>,
+    pub(super) restores: Vec<u32>,
     pub(super) ancestry: Ancestry,
     /// The hub's own archive. A hub without a backup has a name that no archive has.
     pub(super) current: String,
     /// Why the location from which the hub was restored cannot be read.
     unread_source: Option<String>,
-    moves: Moves,
+    pub(super) moves: Moves,
     /// By archive, its [predecessor](Self::predecessor). Only a gap can still change, so none is remembered.
     continuations: Mutex<BTreeMap<String, Archive>>,
     /// The archives that a recovery has closed.
-    recovered: Vec<String>,
+    pub(super) recovered: Vec<String>,
     /// The archived entries that a recovery may or may not have kept.
     pub(super) uncertain: Vec<Uncertain>,
 }
@@ -211,7 +159,7 @@ impl BackupService {
 }
 
 /// The restore that has read this archive.
-fn origin_with<'a>(hubs: &'a [HubView], archive: &str) -> Option<&'a Origin> {
+pub(super) fn origin_with<'a>(hubs: &'a [HubView], archive: &str) -> Option<&'a Origin> {
     hubs.iter().find_map(|it| it.origin.as_ref().filter(|it| it.archive == archive))
 }
 
@@ -228,7 +176,7 @@ fn add_parent(record: &mut Record, hub: &HubView, recoveries: &[RecoveryJob]) {
 }
 
 /// `None` if the archive has no such cut.
-async fn cut(archive: &Archive, at: Option<Timestamp>) -> Result<Option<archive::Cut>, Error> {
+pub(super) async fn cut(archive: &Archive, at: Option<Timestamp>) -> Result<Option<archive::Cut>, Error> {
     match async { Timeline::load(archive).await?.cut(at).await }.await {
         Err(error) if error.is_damage() || matches!(error, Error::NoRestorePoint(_)) => Ok(None),
         found => found.map(Some),
@@ -289,7 +237,7 @@ impl HubLog<'_> {
     }
 
     /// The same in the archive's own location, or else in that from which it was restored.
-    async fn open(&self, id: &str) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
+    pub(super) async fn open(&self, id: &str) -> Result<Result<(Archive, Timestamp), Error>, OperationError> {
         match (self.open_in(self.location(id), id).await?, origin_with(&self.hubs, id)) {
             (Err(Error::Missing(_)), Some(origin)) => self.open_in(&origin.url, id).await,
             (opened, _) => Ok(opened),
@@ -319,74 +267,8 @@ impl HubLog<'_> {
         Ok((spans, began))
     }
 
-    /// Visits the commands of `spans` through `until`, after their hubs have uploaded what they can.
-    pub(in crate::backup) async fn read<V: Visitor>(
-        &self,
-        spans: &[Span],
-        until: Option<Timestamp>,
-        visitor: V,
-    ) -> Result<(V, Coverage), OperationError> {
-        let (mut visitor, mut coverage) = (visitor, Coverage::default());
-        for span in spans {
-            let is_flushed = Box::pin(self.flush(span)).await;
-            // Before the read, because the last entries may still be on their way.
-            let is_continued = Box::pin(self.is_continued(&span.archive)).await;
-            let archive = match self.open(&span.archive).await? {
-                Ok((archive, _)) => archive,
-                Err(why) => {
-                    let problem = format!("archive {} has expired or is damaged: {why}", span.archive);
-                    coverage.unknown.push(Omission { problem, remedy: None });
-                    continue;
-                }
-            };
-            coverage.unknown.extend(self.unread_history(&span.archive));
-            coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
-            let caveats = Caveats::load(&archive).await?;
-            coverage.caveats.push(caveats.clone());
-            let earlier = Box::pin(self.predecessors(&span.archive)).await?;
-            let follows_gap = self.moves.arrivals.contains_key(&span.archive) && earlier.is_empty();
-            let moved = (is_continued && span.through == Bound::END).then(|| self.service.now());
-            let times = |at| self.ancestry.restore_times(&span.archive, at);
-            let reader = SpanReader {
-                archive: archive.clone(),
-                earlier,
-                span: span.clone(),
-                restarts: caveats.restarts.clone(),
-                is_handed_over: self.is_handed_over(&span.archive),
-                until,
-                start: times(&span.after).min(),
-                end: [until, times(&span.through).max(), moved].into_iter().flatten().min(),
-                expects_thaw: self.ancestry.may_start_late(&span.archive, &self.current) || follows_gap,
-                scratch: self.service.scratch(),
-                meter: Arc::clone(&self.meter),
-            };
-            let work = async move || reader.read(&mut visitor).await.map(|ends| (visitor, ends));
-            let (returned, Ends { gaps, freezes, before_restart }) =
-                self.service.stores.staging(&archive, work).await?;
-            visitor = returned;
-            coverage.unknown.extend(gaps.into_iter().map(|problem| Omission { problem, remedy: None }));
-            coverage.restarted.extend(before_restart.into_iter().min().map(|at| Restarted {
-                archive: span.archive.clone(),
-                exact_through: at,
-                recorded: caveats.restarts.into_iter().find(|it| it.to > at),
-            }));
-            let is_final = freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it)));
-            if !is_final && !is_continued {
-                let is_covered = is_flushed || until.is_some_and(|until| until <= coverage.through);
-                coverage
-                    .unknown
-                    .extend((!is_covered).then(|| self.open_end(&span.archive, coverage.through)));
-            } else if !freezes.is_empty()
-                && freezes.iter().all(|it| it.iter().any(|it| it == FROZEN_RESTORED))
-            {
-                coverage.unused.push(span.archive.clone());
-            }
-        }
-        Ok((visitor, coverage))
-    }
-
     /// The archive from which the backup has moved to `arrival`, if the stores show that no entry is missing between them.
-    async fn predecessor(&self, arrival: &str) -> Option<Archive> {
+    pub(super) async fn predecessor(&self, arrival: &str) -> Option<Archive> {
         let known = || self.continuations.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(earlier) = known().get(arrival) {
             return Some(earlier.clone());
@@ -402,7 +284,7 @@ impl HubLog<'_> {
     }
 
     /// The [predecessors](Self::predecessor) of an archive, newest first, as far as one that has a restore point.
-    async fn predecessors(&self, archive: &str) -> Result<Vec<Archive>, Error> {
+    pub(super) async fn predecessors(&self, archive: &str) -> Result<Vec<Archive>, Error> {
         let mut found = Vec::<Archive>::new();
         while let Some(earlier) = self.predecessor(found.last().map_or(archive, |it| &it.id)).await {
             let is_restorable = cut(&earlier, None).await?.is_some();
@@ -436,69 +318,5 @@ impl HubLog<'_> {
             }
         }
         spans
-    }
-
-    /// Whether a move has ended an archive, and the next one begins where it ends.
-    async fn is_continued(&self, archive: &str) -> bool {
-        match self.successor(archive) {
-            Some(arrival) => self.predecessor(arrival).await.is_some(),
-            None => false,
-        }
-    }
-
-    /// Whether a partition accepts no request after a freeze with this reason.
-    fn is_final(&self, reason: &str) -> bool {
-        reason == FROZEN_SUPERSEDED
-            || link::frozen_by(reason).is_some()
-            || RestoreJob::frozen_by(reason).is_some_and(|id| self.restores.contains(&id))
-    }
-
-    /// Whether another cluster has taken the hub over from this archive's.
-    fn is_handed_over(&self, archive: &str) -> bool {
-        let mut later = self.ancestry.0.iter().skip_while(|it| it.archive != archive).skip(1);
-        later.find(|it| it.cause() != Cause::Abandoned).is_some_and(|it| it.cause().is_transfer())
-    }
-
-    fn writer(&self, archive: &str) -> Option<&HubView> {
-        self.hubs.iter().find(|it| it.backup.is_enabled() && it.backup.archive == archive)
-    }
-
-    /// Whether a hub of this cluster writes the archive, and has now uploaded everything.
-    async fn flush(&self, span: &Span) -> bool {
-        let Some(writer) = self.writer(&span.archive).filter(|it| it.deleted.is_none()) else { return false };
-        let Ok((view, hub)) = self.service.node.current_hub(&writer.name).await else { return false };
-        let upload = manage::archive_barrier(&view, &hub, Barrier::default());
-        matches!(tokio::time::timeout(FLUSH_WAIT, Box::pin(upload)).await, Ok(Ok(_)))
-    }
-
-    /// Reports a source archive whose history, which names the archives after it, could not be read.
-    fn unread_history(&self, archive: &str) -> Option<Omission> {
-        let (url, why) = self.moves.unread.get_key_value(&origin_with(&self.hubs, archive)?.url)?;
-        let problem = format!("{url} may hold more archives, but its history cannot be read: {why}");
-        Some(Omission { problem, remedy: None })
-    }
-
-    fn open_end(&self, archive: &str, through: Timestamp) -> Omission {
-        let after = if through == Timestamp::ZERO { "its last entry".to_owned() } else { show_time(through) };
-        let mut problem =
-            format!("archive {archive} may lack requests that its hub acknowledged after {after}");
-        problem.extend(self.moves.describe_end(archive).map(|it| format!("; {it}")));
-        let is_closed = self.recovered.iter().any(|it| it == archive);
-        problem.extend(is_closed.then_some("; a recovery then closed it"));
-        let remedy = self.writer(archive).and_then(|HubView { name, deleted, .. }| {
-            problem += &match is_closed {
-                true => {
-                    format!(", so no replay can list them. Task hub {name:?} has the state that survived")
-                }
-                false => {
-                    format!("; task hub {name:?} still has them, so repeat this command once it can upload")
-                }
-            };
-            match deleted {
-                Some(_) => Some(format!("outlast hub undelete {name}")),
-                None => (!is_closed).then(|| format!("outlast backup status {name}")),
-            }
-        });
-        Omission { problem, remedy }
     }
 }

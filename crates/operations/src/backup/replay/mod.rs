@@ -4,6 +4,7 @@
 //! archive position. The hub remembers keys only briefly, so its own archive shows which it has seen before.
 
 mod ancestry;
+mod coverage;
 mod earlier;
 mod log;
 mod moves;
@@ -27,9 +28,10 @@ use node::catalog::access::audit_event;
 use procedures::OperationError;
 
 use self::ancestry::{Bound, Span, reach};
+use self::coverage::{Coverage, Restarted};
+pub(super) use self::coverage::{Logged, Visitor};
 use self::earlier::audit_detail;
-use self::log::{Coverage, HubLog, Restarted};
-pub(super) use self::log::{Logged, Visitor};
+use self::log::HubLog;
 use self::repeats::refuse_overtaken;
 pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
