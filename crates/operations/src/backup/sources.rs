@@ -97,9 +97,10 @@ impl BackupService {
             Err(Error::NoRestorePoint(why)) => why,
             found => return Ok(found?),
         };
-        let time = selector.at.map_or_else(String::new, |at| format!(" to {}", show_time(at)));
+        let time = selector.at.map_or_else(String::new, |at| format!(" at {}", show_time(at)));
         let advice = Box::pin(self.former_advice(selector, &history)).await.unwrap_or_default();
-        Err(Error::NoRestorePoint(format!("cannot restore {:?}{time}: {why}{advice}", selector.hub)).into())
+        Err(Error::NoRestorePoint(format!("{:?} has no restore point{time}: {why}{advice}", selector.hub))
+            .into())
     }
 
     /// Names the locations that the hub has left, if the selector's time precedes its newest archive.

@@ -161,7 +161,11 @@ fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Fail
         },
         remedy: Some(it.remedy.clone()),
     }));
-    omissions::print("Left out, because an earlier restore or recovery discarded them", &left_out, global)?;
+    omissions::print(
+        "Left out, because an earlier restore, recovery or failover discarded them",
+        &left_out,
+        global,
+    )?;
     let title =
         format!("Incomplete: {} requests cannot be replayed; send them again yourself", unsupported.len());
     omissions::print(&title, &unsupported, global)?;
