@@ -55,7 +55,7 @@ impl Apply {
             } else {
                 format!(
                     "nothing was changed yet; to apply: outlast cluster apply {} --plan {plan}",
-                    file.display()
+                    api::shell_word(&file.to_string_lossy())
                 )
             });
         }

@@ -198,9 +198,9 @@ impl Init {
         let kept = kept.map_err(|refusal| failed(&data.display().to_string(), &refusal))?;
         output::show(&shown(kept), NODE, global)?;
         if !global.quiet {
-            let data = data.display();
-            note(&format!("start or restart the node:  outlast serve --data {data}"));
-            note(&format!("create a join token:        outlast cluster token --data {data}"));
+            let (word, data) = (api::shell_word(&data.to_string_lossy()), data.display());
+            note(&format!("start or restart the node:  outlast serve --data {word}"));
+            note(&format!("create a join token:        outlast cluster token --data {word}"));
             note(&format!("back up the CA key:         {data}/cluster/ca.key"));
         }
         Ok(Exit::Done)
@@ -279,7 +279,8 @@ impl CreateCa {
                 "created {file}; keep it secret, as it can impersonate any node. Stop each node in turn and run:"
             ));
             note(&format!(
-                "  outlast cluster install-ca {file} --data DIR    (add --keep-key on one or two nodes)"
+                "  outlast cluster install-ca {} --data DIR    (add --keep-key on one or two nodes)",
+                api::shell_word(&file)
             ));
         }
         Ok(Exit::Done)

@@ -42,7 +42,8 @@ fn node_failed(error: &StartError, code: &'static Code, data: &Path) -> Failed {
     let failed = Failed::new(Exit::Failure, code, happened).not_happened("nothing was started");
     let is_on_disk =
         [&codes::LOG_CORRUPT, &codes::TABLES_CORRUPT, &codes::PARTITION_HALTED, &codes::FILE_MISSING];
-    if is_on_disk.contains(&code) { failed.next(format!("outlast doctor --data {dir}")) } else { failed }
+    let doctor = format!("outlast doctor --data {}", api::shell_word(&data.to_string_lossy()));
+    if is_on_disk.contains(&code) { failed.next(doctor) } else { failed }
 }
 
 /// A server that no client could authenticate to.

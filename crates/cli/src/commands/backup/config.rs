@@ -46,7 +46,7 @@ impl Scope {
         {
             global.hint(&format!(
                 "earlier restore points stay in the store: outlast backup list {hub} --from {}",
-                before.url
+                api::shell_word(&before.url)
             ));
         }
         Ok(change)

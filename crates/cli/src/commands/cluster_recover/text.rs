@@ -75,7 +75,5 @@ pub(super) fn plan(summary: &Summary, global: &Global) -> String {
 
 /// A path as one shell word.
 pub(super) fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = text.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    api::shell_word(&path.to_string_lossy())
 }

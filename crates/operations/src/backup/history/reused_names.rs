@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::shell_word;
 use archive::history::{Cause, Histories, History, LocalCatalog};
 use engine::catalog::backup::SupersededName;
 use engine::catalog::{Command, HubView};
@@ -21,7 +22,7 @@ fn is_successor(view: &HubView, entry: &SupersededName) -> bool {
 }
 
 fn warning(view: &HubView, entry: &SupersededName) -> Option<(&'static Code, String)> {
-    let SupersededName { name, url, archive, .. } = entry;
+    let (name, url, archive) = (&entry.name, shell_word(&entry.url), shell_word(&entry.archive));
     let is_declared = view
         .origin
         .as_ref()
@@ -40,7 +41,7 @@ impl BackupService {
     pub(in crate::backup) async fn locate_owner(&self, view: &HubView) -> String {
         let entries = self.node.catalog().backups().await.map(|it| it.superseded).unwrap_or_default();
         let url = entries.iter().find(|it| it.hub == view.id.0).map_or(&view.backup.url, |it| &it.url);
-        let (name, url) = (&view.name, if url.is_empty() { "URL" } else { url.as_str() });
+        let (name, url) = (&view.name, shell_word(if url.is_empty() { "URL" } else { url }));
         format!("another cluster owns task hub {name:?}; see `outlast backup list {name} --from {url}`")
     }
 

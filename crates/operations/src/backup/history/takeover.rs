@@ -191,7 +191,7 @@ impl BackupService {
         (origin.supersedes, origin.takeover) = (true, Some(Box::new(takeover)));
         plan.warnings.push(format!(
             "The thaw takes the hub over from the cluster that backs it up to {url}. This restore lacks that cluster's \
-             writes; to get them, pass --from {url}."
+             writes; to get them, pass --from {}.", api::shell_word(url)
         ));
     }
 }

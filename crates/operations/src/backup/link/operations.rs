@@ -150,9 +150,10 @@ fn check_standby(link: &Link) -> Result<(), OperationError> {
     if let Some(moved) = &record.moved {
         return Err(refused(format!(
             "the link is still moving to {0}; repeat the command. If the owner is gone and \
-             `outlast backup list {hub} --from {0}` shows no restore point, run \
+             `outlast backup list {hub} --from {1}` shows no restore point, run \
              `outlast link failover {hub} --without-store`",
-            moved.url
+            moved.url,
+            api::shell_word(&moved.url)
         )));
     }
     if link.row.offline.is_some() && link.view.is_none() {

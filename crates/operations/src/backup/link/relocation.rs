@@ -76,8 +76,9 @@ impl ObjectStores {
             let remedy = format!(
                 "Only {} shows that the standby has not taken over. If you are sure that it has not, run \
                  `outlast link delete {hub} --force`, repeat this command, and then run \
-                 `outlast link create {hub} --from {url}` on the standby",
-                row.url
+                 `outlast link create {hub} --from {}` on the standby",
+                row.url,
+                api::shell_word(url)
             );
             record = timeout(STORE_WAIT, read)
                 .await

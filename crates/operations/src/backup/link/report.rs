@@ -141,13 +141,16 @@ fn unfinished_takeover(link: &Link, standby_seen: Option<Timestamp>) -> Option<W
         );
         return Some(warning(&codes::LINK_UNFENCED, why));
     }
-    let why = format!("no standby is seen; run `outlast link create {hub} --from {url}` on another cluster");
+    let why = format!(
+        "no standby is seen; run `outlast link create {hub} --from {}` on another cluster",
+        api::shell_word(url)
+    );
     (link.record.lacks_standby() && standby_seen.is_none()).then(|| warning(&codes::LINK_DEGRADED, why))
 }
 
 /// A forked copy does not become the standby by itself, because the other copy may be that under the same name.
 pub(super) fn blocked_step_down(link: &Link) -> Option<Warning> {
-    let (hub, url) = (&link.row.hub, &link.row.url);
+    let (hub, url) = (&link.row.hub, api::shell_word(&link.row.url));
     let why = "this cluster cannot step down, because another copy of it has written to the hub's archive";
     (link.is_superseded() && link.row.problem.starts_with(codes::BACKUP_FORKED.id)).then(|| Warning {
         next: format!(

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::shell_word;
 use archive::history::{Cause, Histories, History, Record};
 use archive::objects::{CatalogHub, CatalogSnapshot};
 use archive::{Bucket, Error, FoundCatalog, show_time};
@@ -78,10 +79,7 @@ impl<'a> Owners<'a> {
                 Some(_) | None => continue,
             };
             snapshot.hubs.retain(|it| it.name != *name);
-            let why = format!(
-                "cluster {cluster} {what}; run `outlast hub restore {name} --from {url} --as {name}`"
-            );
-            left_out.push((name.clone(), why));
+            left_out.push((name.clone(), format!("cluster {cluster} {what}; {}", restore_advice(name, url))));
         }
         left_out
     }
@@ -135,14 +133,12 @@ impl<'a> Owners<'a> {
                     continue;
                 }
                 Some(it) if it.cause() == Cause::Deleted && (is_news || listed.is_none()) => {
-                    format!(
-                        "it was deleted at {}; run `outlast hub restore {name} --from {url} --as {name}`",
-                        show_time(it.time())
-                    )
+                    format!("it was deleted at {}; {}", show_time(it.time()), restore_advice(name, url))
                 }
                 _ if listed.is_some() => continue,
                 Some(it) if it.cluster != cluster => format!("cluster {} has taken it over", it.cluster),
                 Some(_) => {
+                    let (name, url) = (shell_word(name), shell_word(url));
                     format!("the catalog no longer lists it; see `outlast backup list {name} --from {url}`")
                 }
                 None => format!("its backup started later, at {}", show_time(history.records[0].time())),
@@ -152,6 +148,10 @@ impl<'a> Owners<'a> {
         }
         left_out
     }
+}
+
+fn restore_advice(hub: &str, url: &str) -> String {
+    format!("run `outlast hub restore {0} --from {1} --as {0}`", shell_word(hub), shell_word(url))
 }
 
 impl SourceCluster {
@@ -171,7 +171,8 @@ impl SourceCluster {
         let cluster = choose(bucket, url, owners.candidates(request.cluster.as_deref())).await?;
         let FoundCatalog { mut snapshot, corrupt } = match bucket.catalog_at(&cluster, request.at).await {
             Err(Error::Corrupt { path, why }) => {
-                let advice = format!("restore each hub with `outlast hub restore HUB --from {url}`");
+                let advice =
+                    format!("restore each hub with `outlast hub restore HUB --from {}`", shell_word(url));
                 return Err(Error::Corrupt { path, why: format!("{why}; {advice}") }.into());
             }
             found => found?,

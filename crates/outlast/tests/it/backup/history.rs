@@ -118,3 +118,25 @@ fn a_rehearsal_runs_without_touching_the_store_or_sending_webhooks() {
     assert_ne!(receiver.wait_for("any event", |_| true).1["subject"], "rehearsed");
     assert_eq!(tree(&store), before);
 }
+
+#[test]
+fn a_remedy_runs_although_its_url_has_characters_of_the_shell() {
+    let scratch = Scratch::new();
+    let (mut server, url) =
+        (Server::start_with(&scratch.join("data"), FREQUENT), file_url(&scratch.join("R&D (eu)")));
+    back_up(&server, 1, &url);
+    run(&server, "hub create mails --partitions 1");
+    run(&server, &format!("backup enable mails --to {url}"));
+    create(&server, "mails");
+    run(&server, "hub delete orders --yes");
+    server.poll_json(&words(&format!("backup list orders --from {url}")), |it| {
+        it["history"][1]["cause"] == "deleted"
+    });
+    server.stop();
+
+    let other = Server::start_with(&scratch.join("other"), FREQUENT);
+    let plan = run(&other, &format!("cluster restore --from {url} --dry-run")).to_string();
+    let remedy = plan.split('`').find(|it| it.starts_with("outlast hub restore orders")).expect(&plan);
+    run_remedy(&other, &json!({ "remedy": remedy }));
+    assert_eq!(instances(&other, "orders"), ["first"]);
+}
