@@ -78,9 +78,8 @@ async fn apply(
         let reply = Box::pin(app.node()?.apply_plan(plan)).await;
         if !matches!(reply, Ok(Reply::Refused(_))) {
             for location in &locations {
-                planned.warnings.extend(app.backup()?.stores().activate_backup(location).await);
+                app.backup()?.stores().activate_backup(location).await;
             }
-            planned.warnings.dedup();
         }
         match reply? {
             Reply::Refused(refusal) => {
@@ -92,6 +91,9 @@ async fn apply(
                 return Err(Problem::new(&codes::PLAN_OUTDATED, detail));
             }
             _ => (planned.plan, planned.applied) = (given, true),
+        }
+        if !locations.is_empty() {
+            planned.warnings.extend(app.backup()?.stores().end_encryption(&locations, &by).await);
         }
         planned.warnings.extend(backup::record_departures(&app, &departures).await?);
     }

@@ -94,6 +94,8 @@ impl Job for EnableBackup {
 
 async fn set_default_backup(stores: &ObjectStores, url: &str) -> Result<(), OperationError> {
     if stores.node().catalog().backups().await?.default.is_none() {
+        // Only an operator ends encryption.
+        stores.check_encryption(&stores.node().layout().await?)?;
         let keep_days = stores.node().config().bootstrap.backup_keep_days;
         let command = SetBackup { url: url.to_owned(), keep_days, ..SetBackup::default() };
         set_backup(stores, command, ACTOR).await?;

@@ -83,7 +83,11 @@ async fn change(
     check_persisted(&command, find_hub(&layout, &command.hub).is_ok_and(|it| it.volatile))?;
     let (before, after) = (current.as_ref().and_then(location), location(&command));
     let (url, mut warnings) = (command.url.clone(), Vec::new());
-    if !dry_run {
+    if dry_run {
+        warnings.extend(
+            service.stores().encryption_danger(&layout).filter(|_| after.is_some()).map(str::to_owned),
+        );
+    } else {
         warnings
             .extend(operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?);
         warnings.extend(service.stores().location_warning(&url).await);
@@ -134,7 +138,7 @@ pub(crate) async fn plan_specification(
     layout: &Layout,
     wanted: &Specification,
 ) -> Result<Vec<Step>, Problem> {
-    let mut steps = Vec::new();
+    let mut steps = Vec::<Step>::new();
     for (name, hub) in &wanted.hubs {
         if let Some(spec) = hub.backup.as_ref().filter(|_| !hub.deleted) {
             let is_volatile =
@@ -149,6 +153,11 @@ pub(crate) async fn plan_specification(
             spec,
             Some(&app.node()?.catalog().backups().await?.default.unwrap_or_default()),
         )?);
+    }
+    for (change, _) in steps.iter_mut().filter(|it| it.0.verb == "enable-backup") {
+        let dangers = [change.danger.as_deref(), app.backup()?.stores().encryption_danger(layout)];
+        change.danger =
+            dangers.into_iter().flatten().map(str::to_owned).reduce(|all, it| format!("{all}; {it}"));
     }
     Ok(steps)
 }

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use archive::Error;
 use control::Layout;
-use engine::catalog::Command;
 use engine::catalog::backup::ENCRYPTION_SINCE;
+use engine::catalog::{AdminOp, Command};
 use futures_util::future::{BoxFuture, join_all};
 use node::catalog::CatalogClient;
+use node::catalog::access::audit_event;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use node::{HubError, Node};
 use peers::node_calls::{NodeCall, Service};
@@ -22,7 +23,7 @@ use runtime::observe::metrics::BackupReporter;
 use runtime::tasks::Supervisor;
 
 use super::store::PlaintextRule;
-use super::{BackupService, ObjectStores, is_in_use, store};
+use super::{BackupService, ObjectStores, PreparedBackup, is_in_use, store};
 
 /// The pause between checks, in units of `backup.interval`.
 const INTERVALS: u32 = 12;
@@ -42,15 +43,14 @@ pub(super) struct ClusterRule(pub(super) Arc<CatalogClient>);
 
 impl PlaintextRule for ClusterRule {
     fn check(&self) -> Result<(), Error> {
-        if !self.0.last_accepted_layout().cluster_settings.encrypts_backups {
-            return Ok(());
-        }
-        Err(Error::Key(
-            "the cluster encrypts its backups, but backup.encryption_key_file is not set. To turn encryption off, \
-             unset it on every node and run `outlast backup enable HUB --to URL` with an unencrypted location"
-                .to_owned(),
-        ))
+        allow_plaintext(&self.0.last_accepted_layout())
     }
+}
+
+fn allow_plaintext(layout: &Layout) -> Result<(), Error> {
+    let why = "the cluster encrypts its backups, but backup.encryption_key_file is not set. To turn encryption off, \
+               unset it on every node and run `outlast backup enable HUB --to URL` with an unencrypted location";
+    if layout.cluster_settings.encrypts_backups { Err(Error::Key(why.to_owned())) } else { Ok(()) }
 }
 
 fn has_key_file(node: &Node) -> bool {
@@ -80,7 +80,7 @@ impl ObjectStores {
     /// Checks the nodes before a location without a key is enabled, because the first to upload would choose its key.
     ///
     /// Returns whether that ends the cluster's encryption, for which every node must have answered that it has no key.
-    pub(super) async fn check_same_keys(&self) -> Result<bool, OperationError> {
+    pub(super) async fn check_same_keys(&self, hub: &str) -> Result<bool, OperationError> {
         let (layout, peers) = (self.node.layout().await?, self.node.connected_peers());
         let calls: Vec<_> =
             peers.iter().map(|it| KEY_IDS.call(self.node.gateway(), *it, &(), NODE_WAIT)).collect();
@@ -93,7 +93,12 @@ impl ObjectStores {
             }
         }
         disagreement(&nodes).map_or(Ok(()), |why| Err(Error::Key(why)))?;
-        let is_ending = layout.cluster_settings.encrypts_backups && !has_key_file(&self.node);
+        // A drill enables a backup of its own accord.
+        let is_drill = layout.hubs.iter().any(|it| it.name == hub && it.drill != 0);
+        let is_ending = match self.check_encryption(&layout) {
+            Err(error) if is_drill => return Err(error.into()),
+            checked => checked.is_err(),
+        };
         if let Some(name) = silent.filter(|_| is_ending) {
             return Err(Error::Key(format!(
                 "the cluster encrypts its backups, but backup.encryption_key_file is not set on this node, and {name} \
@@ -105,9 +110,20 @@ impl ObjectStores {
         Ok(is_ending)
     }
 
-    /// Lets the nodes upload plaintext again. Returns a warning.
-    pub(super) async fn end_encryption(&self) -> String {
-        let warning = match set_encryption(&self.node, false).await {
+    /// Fails if the cluster encrypts, and this node has no key.
+    pub(crate) fn check_encryption(&self, layout: &Layout) -> Result<(), Error> {
+        if has_key_file(&self.node) { Ok(()) } else { allow_plaintext(layout) }
+    }
+
+    /// Lets the nodes upload plaintext again, once the catalog has accepted a change that asks for it. Returns a warning.
+    pub async fn end_encryption(&self, prepared: &[PreparedBackup], by: &str) -> Option<String> {
+        let url = &prepared.iter().find(|it| it.ends_encryption)?.command.url;
+        let end = async {
+            let event = audit_event(AdminOp::EndBackupEncryption, "*", url);
+            self.node.catalog().record_audit_event(by, event).await?;
+            set_encryption(&self.node, false).await
+        };
+        let warning = match Box::pin(end).await {
             Ok(()) => {
                 "backups are no longer encrypted, because no node sets backup.encryption_key_file".to_owned()
             }
@@ -117,15 +133,21 @@ impl ObjectStores {
             ),
         };
         tracing::warn!(code = codes::BACKUP_KEY.id, "{warning}");
-        warning
+        Some(warning)
+    }
+
+    /// What a plan or a dry run that enables a backup must say, if that may end the cluster's encryption.
+    pub fn encryption_danger(&self, layout: &Layout) -> Option<&'static str> {
+        let danger = "encryption of backups ends, if no node sets backup.encryption_key_file";
+        self.check_encryption(layout).err().map(|_| danger)
     }
 
     /// The id of a location's key, or why this node lacks it. Other failures give `Ok(None)`: the archivers report them.
     pub(super) async fn check_key(&self, url: &str) -> Result<Option<String>, String> {
         let Ok(connection) = self.client(url) else { return Ok(None) };
         match tokio::time::timeout(STORE_WAIT, connection.current_key()).await {
-            Ok(Ok(None)) if !has_key_file(&self.node) => ClusterRule(Arc::clone(self.node.catalog()))
-                .check()
+            Ok(Ok(None)) => self
+                .check_encryption(&self.node.catalog().cached())
                 .map(|()| None)
                 .map_err(|it| it.to_string()),
             Ok(Ok(id)) => Ok(id),

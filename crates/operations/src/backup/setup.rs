@@ -20,7 +20,7 @@ pub struct PreparedBackup {
     /// Whether the URL names a directory that is no store yet.
     is_new: bool,
     /// Whether the cluster has encrypted its backups, and no node has a key any more.
-    ends_encryption: bool,
+    pub(super) ends_encryption: bool,
 }
 
 impl ObjectStores {
@@ -62,7 +62,7 @@ impl ObjectStores {
                     self.probe(url).await?
                 }
             };
-            let ends_encryption = key.is_none() && Box::pin(self.check_same_keys()).await?;
+            let ends_encryption = key.is_none() && Box::pin(self.check_same_keys(&command.hub)).await?;
             Box::pin(self.check_link_move(&command.hub, url, parent.is_some())).await?;
             Ok(PreparedBackup {
                 command: SetBackup { url: url.to_owned(), ..command },
@@ -110,8 +110,8 @@ impl ObjectStores {
         })
     }
 
-    /// Sets up a new store, and may return a warning. It must be called unless the catalog has certainly refused.
-    pub fn activate_backup<'a>(&'a self, prepared: &'a PreparedBackup) -> BoxFuture<'a, Option<String>> {
+    /// Sets up a new store. It must be called unless the catalog has certainly refused the command.
+    pub fn activate_backup<'a>(&'a self, prepared: &'a PreparedBackup) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let url = &prepared.command.url;
             // The archivers report a store that is still missing, with its remedy.
@@ -120,7 +120,6 @@ impl ObjectStores {
             {
                 tracing::warn!(code = error.code().id, url, %error, "the backup store could not be set up");
             }
-            if prepared.ends_encryption { Some(self.end_encryption().await) } else { None }
         })
     }
 
@@ -149,9 +148,11 @@ pub fn set_backup<'a>(
         let (hub, prepared) = (command.hub.clone(), stores.prepare_backup(command).await?);
         let command = Command::SetBackup(prepared.command.clone());
         let outcome = stores.node.catalog().change_hub(&hub, audited(by, command)).await;
-        let may_be_committed = matches!(outcome, Ok(_) | Err(HubError::Unavailable(_)));
-        let warning = if may_be_committed { stores.activate_backup(&prepared).await } else { None };
+        if matches!(outcome, Ok(_) | Err(HubError::Unavailable(_))) {
+            stores.activate_backup(&prepared).await;
+        }
         outcome?;
+        let warning = stores.end_encryption(std::slice::from_ref(&prepared), by).await;
         Box::pin(stores.await_link_move(&hub, &prepared.command.url)).await?;
         if !hub.is_empty()
             && let Err(why) = stores.publish_hub(&hub).await

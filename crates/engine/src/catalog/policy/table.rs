@@ -266,6 +266,8 @@ admin_operations! {
         ReplayBackup: "replay-backup", 1, Never, Never, Same;
         /// Delete archives that a task hub no longer writes
         ExpireBackup: "expire-backup", 1, Never, Since(6), Exempt;
+        /// Turn off the encryption of backups, as part of enabling one
+        EndBackupEncryption: "end-backup-encryption", 1, Never, Never, Same;
         /// Restore a cluster; each hub and setting has its own rules
         RestoreCluster: "restore-cluster", 1, Never, Never, Same;
         /// Recover partitions from quorum loss

@@ -86,8 +86,14 @@ fn encryption_outlasts_the_key_records_and_the_setting_until_an_operator_ends_it
     refused(&server, "backup create orders --new-store", "OL-6040");
     assert_hidden(&store, SECRET);
 
-    let enabled = run(&server, &format!("backup enable orders --to {}", file_url(&scratch.join("new"))));
-    assert!(enabled["warnings"].to_string().contains("no longer encrypted"), "{enabled}");
+    let enable = format!("backup enable orders --to {}", file_url(&scratch.join("new")));
+    assert!(
+        run(&server, &format!("{enable} --dry-run"))["warnings"]
+            .to_string()
+            .contains("encryption of backups ends")
+    );
+    assert!(run(&server, &enable)["warnings"].to_string().contains("no longer encrypted"));
+    assert!(run(&server, "audit list").to_string().contains("end-backup-encryption"));
     wait_for_problem(&server, &Value::Null);
     create(&server, "orders");
     assert_eq!(run(&server, "backup verify orders")["instances"], 2);
