@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::damage::Markers;
+use archive::history::Histories;
 use archive::{Archive, Error, retention};
 use engine::catalog::HubView;
 use engine::time::Timestamp;
@@ -48,15 +49,13 @@ impl BackupService {
         let age = self.now().since(last.as_ref().map_or(descriptor.started, |it| it.at).into());
         let reported = Markers::load(&archive).await?.pending();
         if age >= if has_passed { every } else { every / CHECKS_PER_INTERVAL } {
-            let selector =
-                Selector { hub: hub.name.clone(), archive: Some(archive.id.clone()), ..Selector::default() };
+            // The owner verifies the earlier archives too. For any other cluster, the newest is not its own.
+            let histories = Histories::load_records(&archive.bucket, &hub.name).await?;
+            let is_owner = histories.of_archive(&archive.id).is_some_and(|it| it.is_written_by(&archive.id));
+            let only = (!is_owner).then(|| archive.id.clone());
+            let selector = Selector { hub: hub.name.clone(), archive: only, ..Selector::default() };
             match self.verify(&selector, Arc::default()).await {
-                Ok(_) => {
-                    if let Some(damage) = Box::pin(self.verify_earlier(hub)).await? {
-                        self.record_verdict(hub, Err(damage)).await?;
-                    }
-                    last = archive.verification().await?;
-                }
+                Ok(_) => last = archive.verification().await?,
                 Err(error @ OperationError::Hub(_)) => return Err(error),
                 Err(error) => return Ok(Some(error.record())),
             }

@@ -80,7 +80,22 @@ impl BackupService {
         let lost = self.find_lost(&mut history).await?;
         for opened in history.archives() {
             let here = staged.as_ref().ok().filter(|it| it.point.archive.id == opened.0.id);
-            audited = audited.and(Box::pin(self.audit(opened, &lost, here, Arc::clone(&meter))).await);
+            let id = opened.0.id.clone();
+            let Err(error) = Box::pin(self.audit(opened, &lost, here, Arc::clone(&meter))).await else {
+                continue;
+            };
+            if audited.is_ok() && !self.has_expired(selector, &id).await {
+                // Marked damage fails no later verification, and this one may be interrupted.
+                if let (Some(view), OperationError::Archive(_)) = (own, &error) {
+                    drop(
+                        self.stores
+                            .archive_of(view)?
+                            .record_verification(self.now(), Err(error.record()))
+                            .await,
+                    );
+                }
+                audited = Err(error);
+            }
         }
         if let Some(view) = own {
             // Replaces a damaged snapshot of the current catalog. If none is left, the check below fails.
@@ -91,32 +106,10 @@ impl BackupService {
         Ok(verified)
     }
 
-    /// Reads the archives that a hub has written before its current one. Returns damage that was not marked yet.
-    pub(super) async fn verify_earlier(&self, view: &HubView) -> Result<Option<Error>, OperationError> {
-        let (own, selector) =
-            (&view.backup.archive, Selector { hub: view.name.clone(), ..Selector::default() });
-        let mut history = self.history(&selector).await?;
-        history.histories.all.retain(|it| it.is_written_by(own));
-        let (lost, mut damage) = (self.find_lost(&mut history).await?, None);
-        for opened in history.archives().into_iter().filter(|it| it.0.id != *own) {
-            let id = opened.0.id.clone();
-            // Damage that cannot be marked would fail every verification, and so stop the expiry of its archive.
-            if !Box::pin(self.stores.may_pin(&opened.0)).await {
-                continue;
-            }
-            match Box::pin(self.audit(opened, &lost, None, Arc::default())).await {
-                Err(OperationError::Archive(error)) if error.is_damage() => {
-                    let histories = self.history(&selector).await?.histories;
-                    let has_expired = histories.of_archive(&id).is_none_or(|it| it.is_expired(&id));
-                    damage = damage.or((!has_expired).then_some(error));
-                }
-                Err(why) => {
-                    tracing::warn!(code = why.code().id, archive = id, %why, "an earlier archive was not verified")
-                }
-                Ok(()) => {}
-            }
-        }
-        Ok(damage)
+    /// Whether an archive was deleted while it was read.
+    async fn has_expired(&self, selector: &Selector, archive: &str) -> bool {
+        let found = self.history(selector).await;
+        found.is_ok_and(|it| it.histories.of_archive(archive).is_some_and(|it| it.is_expired(archive)))
     }
 
     /// Fails if an archive is lost or damaged, unless that is marked. `staged` is a cut of it that was just read.
@@ -197,7 +190,11 @@ async fn read_archive(
     let markers = Markers::load(archive).await?;
     // Only a replay shows a wrong state. The audit finds the rest again, unless it has expired.
     found.retain(|error| error.object().is_none());
-    found.extend(Timeline::load(archive).await?.audit(Some(meter), staged).await?);
+    let timeline = match Timeline::load(archive).await {
+        Err(error) if error.is_damage() => return fail_once(archive, &markers, vec![error], may_write).await,
+        loaded => loaded?,
+    };
+    found.extend(timeline.audit(Some(meter), staged).await?);
     found.extend(archive.bucket.audit_catalogs(cluster).await?);
     let outcome = fail_once(archive, &markers, found.clone(), may_write).await;
     if may_write {
