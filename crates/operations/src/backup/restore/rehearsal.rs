@@ -20,17 +20,19 @@ impl ObjectStores {
         }
     }
 
-    /// Whether a reader may write a pin. During a rehearsal it pins only this cluster's current archives.
+    /// Whether a reader may write pins and markers. After a rehearsal it writes only to this cluster's archives.
     pub(in crate::backup) async fn may_pin(&self, archive: &Archive) -> bool {
         let catalog = self.node.catalog();
         let layout = catalog.cached();
         if layout.hubs.iter().any(|hub| hub.backup.archive == archive.id) {
             return true;
         }
-        !layout.hubs.iter().any(|hub| hub.origin.as_ref().is_some_and(|it| it.rehearsal))
-            && catalog
-                .backups()
-                .await
-                .is_ok_and(|it| !it.restores.last().is_some_and(|job| job.origin.rehearsal))
+        let Ok(backups) = catalog.backups().await else { return false };
+        let has_rehearsed = layout.hubs.iter().any(|hub| hub.origin.as_ref().is_some_and(|it| it.rehearsal))
+            || backups.restores.last().is_some_and(|job| job.origin.rehearsal);
+        if !has_rehearsed || backups.cluster.is_empty() {
+            return !has_rehearsed;
+        }
+        archive.bucket.open(&archive.id).await.is_ok_and(|it| it.1.cluster == backups.cluster)
     }
 }

@@ -80,6 +80,7 @@ fn the_scheduled_verification_finds_damage_in_an_earlier_archive() {
     let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     let snapshot = objects(&store, "snapshots").remove(0);
     let old = replace(&server);
+    run(&server, "hub restore orders --as test --rehearsal --yes");
     server.stop();
     std::fs::write(snapshot, "damaged").unwrap();
 
