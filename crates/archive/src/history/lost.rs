@@ -39,12 +39,11 @@ impl Histories {
     pub async fn find_lost(
         &mut self,
         bucket: &Bucket,
-        is_wanted: impl Fn(&str) -> bool,
+        is_wanted: impl Fn(&History, &str) -> bool,
     ) -> Result<BTreeMap<String, Error>, Error> {
-        let records =
-            self.all.iter().flat_map(|it| it.archives().into_iter().map(move |record| (it, record)));
+        let records = self.all.iter().flat_map(|it| it.foundings().map(move |record| (it, record)));
         let checks: Vec<_> = records
-            .filter(|it| is_wanted(&it.1.archive))
+            .filter(|it| is_wanted(it.0, &it.1.archive))
             .map(|(history, record)| self.check(bucket, history, record))
             .collect();
         let mut lost = BTreeMap::new();

@@ -127,10 +127,14 @@ impl History {
         self.after(archive).find(|it| it.archive != archive).map(Record::time)
     }
 
+    /// The first record of each archive, oldest first.
+    fn foundings(&self) -> impl Iterator<Item = &Record> {
+        self.records.iter().filter(|it| self.founding(&it.archive).is_some_and(|of| of.number == it.number))
+    }
+
     /// The first record of each archive that has not expired, oldest first.
     pub fn archives(&self) -> Vec<&Record> {
-        let is_first = |it: &&Record| self.founding(&it.archive).is_some_and(|of| of.number == it.number);
-        self.records.iter().filter(is_first).filter(|it| !self.is_expired(&it.archive)).collect()
+        self.foundings().filter(|it| !self.is_expired(&it.archive)).collect()
     }
 
     /// Whether an archive was given up. Its objects may still await deletion.

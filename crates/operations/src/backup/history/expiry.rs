@@ -117,7 +117,7 @@ impl BackupService {
     async fn find_named(&self, selector: &Selector, named: &[String]) -> Result<HubHistory, OperationError> {
         let mut found = self.all_histories(selector, &self.stores.local_catalog().await?).await?;
         let HubHistory { url, histories, .. } = &mut found;
-        histories.find_lost(&self.stores.bucket(url)?, |id| named.iter().any(|it| it == id)).await?;
+        histories.find_lost(&self.stores.bucket(url)?, |_, id| named.iter().any(|it| it == id)).await?;
         for id in named {
             if let Some(error) = histories.unreadable.get(id).filter(|_| !histories.archives.contains_key(id))
             {

@@ -95,7 +95,8 @@ impl BackupService {
     ) -> BoxFuture<'a, Result<BTreeMap<String, Error>, OperationError>> {
         Box::pin(async move {
             let (bucket, only) = (self.stores.bucket(&found.url)?, found.only.as_deref());
-            Ok(found.histories.find_lost(&bucket, |id| only.is_none_or(|only| only == id)).await?)
+            let is_wanted = |it: &History, id: &str| !it.is_expired(id) && only.is_none_or(|only| only == id);
+            Ok(found.histories.find_lost(&bucket, is_wanted).await?)
         })
     }
 }
