@@ -76,15 +76,20 @@ impl Error {
     }
 }
 
+// A row's key may hold an instance id, and a standby reports its errors in unencrypted link records.
+
 impl From<storage::Error> for Error {
-    fn from(error: storage::Error) -> Self {
+    fn from(mut error: storage::Error) -> Self {
+        if let storage::Error::CorruptTable { key, .. } = &mut error {
+            *key = None;
+        }
         Self::Local(error.to_string())
     }
 }
 
 impl From<engine::rows::Corrupt> for Error {
     fn from(error: engine::rows::Corrupt) -> Self {
-        Self::Inconsistent(error.to_string())
+        Self::Inconsistent(format!("a row is corrupt: {}", error.reason))
     }
 }
 
