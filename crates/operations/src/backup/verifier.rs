@@ -31,6 +31,8 @@ struct Upkeep {
     feed: FeedReporter,
     /// Exists while there is a health finding.
     finding: Option<BackupReporter>,
+    /// The time and cause of the last failed verification. The store may have refused to record it.
+    failed: Option<(Timestamp, String)>,
     listed: Timestamp,
     /// The damage that readers had reported before that listing.
     reported: BTreeSet<String>,
@@ -49,6 +51,11 @@ impl BackupService {
         let age = self.now().since(last.as_ref().map_or(descriptor.started, |it| it.at).into());
         let reported = Markers::load(&archive).await?.pending();
         if age >= if has_passed { every } else { every / CHECKS_PER_INTERVAL } {
+            if let Some((at, cause)) = &upkeep.failed
+                && self.now().since(*at) < every / CHECKS_PER_INTERVAL
+            {
+                return Ok(Some(cause.clone()));
+            }
             // The owner verifies the earlier archives too. For any other cluster, the newest is not its own.
             let histories = Histories::load_records(&archive.bucket, &hub.name).await?;
             let is_owner = histories.of_archive(&archive.id).is_some_and(|it| it.is_written_by(&archive.id));
@@ -57,7 +64,10 @@ impl BackupService {
             match self.verify(&selector, Arc::default()).await {
                 Ok(_) => last = archive.verification().await?,
                 Err(error @ OperationError::Hub(_)) => return Err(error),
-                Err(error) => return Ok(Some(error.record())),
+                Err(error) => {
+                    upkeep.failed = Some((self.now(), error.record()));
+                    return Ok(Some(error.record()));
+                }
             }
         } else if age.min(self.now().since(upkeep.listed)) >= every / CHECKS_PER_INTERVAL
             || !reported.is_subset(&upkeep.reported)
@@ -148,6 +158,7 @@ impl Job for Verifier {
                 let upkeep = archives.entry(hub.backup.archive.clone()).or_insert_with(|| Upkeep {
                     feed: FeedReporter::of_verifier(),
                     finding: None,
+                    failed: None,
                     listed: Timestamp::ZERO,
                     reported: BTreeSet::new(),
                     pruned: Timestamp::ZERO,

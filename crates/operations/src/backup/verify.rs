@@ -147,9 +147,9 @@ impl BackupService {
             drop(hub.maintain_all(&Operation::Barrier(Barrier { snapshot: true })).await);
         }
         let verdict = verdict.map_err(|error| OperationError::from(error).record());
-        let recorded = self.stores.archive_of(view)?.record_verification(self.now(), verdict).await;
+        self.stores.archive_of(view)?.record_verification(self.now(), verdict).await?;
         self.verifications.send_replace(());
-        Ok(recorded?)
+        Ok(())
     }
 
     async fn stage_and_check(
