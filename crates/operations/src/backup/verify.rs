@@ -81,10 +81,16 @@ impl BackupService {
         for opened in history.archives() {
             let here = staged.as_ref().ok().filter(|it| it.point.archive.id == opened.0.id);
             let id = opened.0.id.clone();
-            let Err(error) = Box::pin(self.audit(opened, &lost, here, Arc::clone(&meter))).await else {
+            let may_write = own.is_some() || Box::pin(self.stores.may_pin(&opened.0)).await;
+            let Err(error) = Box::pin(self.audit(opened, &lost, (here, may_write), Arc::clone(&meter))).await
+            else {
                 continue;
             };
             if audited.is_ok() && !self.has_expired(selector, &id).await {
+                let error = match own.filter(|it| it.backup.archive != id) {
+                    Some(view) => offer_expiry(error, &view.name, &id),
+                    None => error,
+                };
                 // Marked damage fails no later verification, and this one may be interrupted.
                 if let (Some(view), OperationError::Archive(_)) = (own, &error) {
                     drop(
@@ -117,10 +123,9 @@ impl BackupService {
         &self,
         (archive, descriptor): (Archive, Descriptor),
         lost: &BTreeMap<String, Error>,
-        staged: Option<&Verified>,
+        (staged, may_write): (Option<&Verified>, bool),
         meter: Arc<Meter>,
     ) -> Result<(), OperationError> {
-        let may_write = Box::pin(self.stores.may_pin(&archive)).await;
         if let Some(error) = lost.get(&archive.id) {
             let markers = Markers::load(&archive).await?;
             return Ok(fail_once(&archive, &markers, vec![error.clone()], may_write).await?);
@@ -177,6 +182,17 @@ impl BackupService {
         };
         self.stores.staging(&archive, work).await
     }
+}
+
+/// Unlike damage, an earlier archive that cannot be read fails every verification, which suspends retention.
+fn offer_expiry(mut error: OperationError, hub: &str, archive: &str) -> OperationError {
+    if let OperationError::Archive(Error::Key(why) | Error::Denied(why)) = &mut error {
+        let archive = api::shell_word(archive);
+        *why += &format!(
+            "; to give up this earlier archive, run `outlast backup expire {hub} --archive {archive}`"
+        );
+    }
+    error
 }
 
 /// Reads an archive and its cluster's catalog snapshots. Fails if it finds damage that was not marked yet.
