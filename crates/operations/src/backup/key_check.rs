@@ -197,7 +197,10 @@ impl Job for KeyCheck {
             let (node, mut findings) = (self.stores.node(), Vec::new());
             let mut hubs = node.catalog().hubs().await?;
             hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
-            let locations: BTreeMap<_, _> = hubs.into_iter().map(|hub| (hub.backup.url, hub.name)).collect();
+            // A standby uploads as soon as it is promoted.
+            let links = node.catalog().backups().await?.links.into_iter().map(|it| (it.url, it.hub));
+            let locations: BTreeMap<_, _> =
+                links.chain(hubs.into_iter().map(|hub| (hub.backup.url, hub.name))).collect();
             for (url, hub) in locations {
                 if let Err(cause) = self.stores.check_key(&url).await {
                     let finding = node.metrics().backups.reporter(&hub);
