@@ -66,7 +66,7 @@ pub(in crate::backup) fn fork_error(hub: &str, state: &Maintenance) -> Option<Op
         format!(
             "stop this copy, or stop the other{} and take over with the backup (`outlast hub restore {hub} --replace`) \
              or with this copy's data (`outlast hub restore {hub} --archive {own} --replace`); to only read that \
-             data, run `outlast hub restore {hub} --archive {own} --as {hub}-copy`",
+             data, run `outlast hub restore {hub} --archive {own} --as {hub:.44}-copy`",
             unlink.unwrap_or_default()
         )
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::shell_word;
-use archive::history::{Cause, Histories, History, LocalCatalog};
+use archive::history::{Cause, Histories, History, LocalCatalog, Record};
 use engine::catalog::backup::SupersededName;
 use engine::catalog::{Command, HubView};
 use futures_util::future::BoxFuture;
@@ -110,10 +110,19 @@ impl ObjectStores {
         Ok(())
     }
 
-    async fn follow_owner(&self, entry: &SupersededName) -> Result<(), OperationError> {
+    /// A warning needs the owner's own location for its remedy. A takeover needs the one that shows the move.
+    async fn follow_owner(&self, entry: &SupersededName, is_warning: bool) -> Result<(), OperationError> {
         let histories = self.histories(&entry.url, &entry.name).await?;
         let Some(history) = histories.of_archive(&entry.archive) else { return Ok(()) };
-        self.note_owner((entry.hub, &entry.url), history, &self.local_catalog().await?).await
+        self.note_owner((entry.hub, &entry.url), history, &self.local_catalog().await?).await?;
+        let Record { moved_to: url, incarnation, .. } = history.head();
+        if !is_warning || url.is_empty() || incarnation.is_empty() {
+            return Ok(());
+        }
+        let histories = self.histories(url, &entry.name).await?;
+        let continues = |it: &&History| it.owners().any(|it| it.incarnation == *incarnation);
+        let Some(history) = histories.all.iter().rfind(continues) else { return Ok(()) };
+        self.note_owner((entry.hub, url), history, &self.local_catalog().await?).await
     }
 }
 
@@ -136,7 +145,7 @@ impl Job for NameCheck {
             let mut earlier = std::mem::take(&mut self.findings);
             for entry in &entries {
                 let Some(view) = layout.hubs.iter().find(|it| is_successor(it, entry)) else { continue };
-                in_use.push(entry);
+                in_use.push((entry, warning(view, entry).is_some()));
                 if let Some((code, cause)) = warning(view, entry) {
                     let finding = earlier
                         .remove(&view.name)
@@ -148,8 +157,8 @@ impl Job for NameCheck {
                 }
             }
             drop(earlier);
-            for entry in in_use {
-                if let Err(why) = Box::pin(self.service.stores.follow_owner(entry)).await {
+            for (entry, is_warning) in in_use {
+                if let Err(why) = Box::pin(self.service.stores.follow_owner(entry, is_warning)).await {
                     tracing::debug!(hub = entry.name, %why, "the owner of a reused name is unknown");
                 }
             }

@@ -13,7 +13,8 @@ impl ObjectStores {
             hubs.iter().find(|hub| hub.origin.as_ref().is_some_and(|it| it.rehearsal && it.url == url));
         match copy.filter(|_| hubs.iter().all(|hub| hub.backup.url != url)) {
             Some(hub) => Err(OperationError::Location(format!(
-                "task hub {:?} is a rehearsal of {url}, so this cluster does not write there; use another location",
+                "task hub {:?} is a rehearsal of {url}, so this cluster does not write there; use another location, or \
+                 delete and remove that hub",
                 hub.name
             ))),
             None => Ok(()),

@@ -171,8 +171,10 @@ impl SourceCluster {
         let cluster = choose(bucket, url, owners.candidates(request.cluster.as_deref())).await?;
         let FoundCatalog { mut snapshot, corrupt } = match bucket.catalog_at(&cluster, request.at).await {
             Err(Error::Corrupt { path, why }) => {
-                let advice =
-                    format!("restore each hub with `outlast hub restore HUB --from {}`", shell_word(url));
+                let advice = format!(
+                    "restore each hub with `outlast hub restore HUB --from {} --as HUB`",
+                    shell_word(url)
+                );
                 return Err(Error::Corrupt { path, why: format!("{why}; {advice}") }.into());
             }
             found => found?,

@@ -77,6 +77,30 @@ fn an_old_disk_freezes_all_its_hubs_and_can_take_over_with_its_own_data() {
 }
 
 #[test]
+fn the_warning_of_a_reused_name_follows_the_owner_to_its_own_location() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let (other, second) =
+        (Server::start_with(&scratch.join("other"), FREQUENT), file_url(&scratch.join("second")));
+    run(&other, &format!("backup enable --default --to {second}"));
+    run(&other, &format!("hub restore orders --from {} --as orders --yes", file_url(&store)));
+    run(&other, "hub thaw orders --yes --force");
+    start(&other, "orders", "later");
+    create(&other, "orders");
+    wait_for_problem(&server, &json!("OL-6016"));
+
+    run(&server, "hub delete orders --yes");
+    run(&server, "hub remove orders --confirm orders");
+    run(&server, "hub create orders --partitions 1");
+    server.poll_json(&words("backup status orders"), |it| {
+        it["hubs"][0]["problem"].to_string().contains(&second)
+    });
+    run(&server, &commands(&problem(&server, "orders")["detail"])[0]);
+    run(&server, "hub thaw orders --yes --force");
+    assert_eq!(instances(&server, "orders"), ["first", "later"]);
+    wait_for_problem(&other, &json!("OL-6016"));
+}
+
+#[test]
 fn one_copy_continues_if_each_was_first_in_a_partition() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let server = start_on(&bucket, &scratch, "data", &[]);
