@@ -28,6 +28,7 @@ use super::{BackupService, ObjectStores, PreparedBackup, is_in_use, store};
 /// The pause between checks, in units of `backup.interval`.
 const INTERVALS: u32 = 12;
 const STORE_WAIT: Duration = Duration::from_secs(2);
+const REPAIR_WAIT: Duration = Duration::from_secs(30);
 const NODE_WAIT: Duration = Duration::from_secs(1);
 const KEY_IDS: NodeCall<(), Vec<String>> = NodeCall::json(Service::BackupKeys);
 
@@ -197,6 +198,14 @@ impl Job for KeyCheck {
             let (node, mut findings) = (self.stores.node(), Vec::new());
             let mut hubs = node.catalog().hubs().await?;
             hubs.retain(|hub| hub.deleted.is_none() && hub.backup.is_enabled());
+            // An uploader that needs a lost key for its checks never gets to the write that would restore it.
+            for (url, archive) in
+                BTreeMap::from_iter(hubs.iter().map(|it| (&it.backup.url, &it.backup.archive)))
+            {
+                if let Ok(connection) = self.stores.client(url) {
+                    drop(tokio::time::timeout(REPAIR_WAIT, connection.repair_keys(archive)).await);
+                }
+            }
             // A standby uploads as soon as it is promoted.
             let links = node.catalog().backups().await?.links.into_iter().map(|it| (it.url, it.hub));
             let locations: BTreeMap<_, _> =

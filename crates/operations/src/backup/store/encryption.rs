@@ -52,13 +52,15 @@ struct Records {
 }
 
 /// What a node has learned about a location since it has had its keys.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Seen {
     records: Option<Records>,
     /// The keys that a record has held, or that have decrypted an object. The next write records any that are lost.
     keys: Vec<Key>,
     /// The newest current key. Intact records always hold it.
     current: Option<Key>,
+    /// Whether the last records had a current key that this node has never held.
+    is_outdated: bool,
 }
 
 /// Tells a node without a key whether its cluster lets it write plaintext.
@@ -86,6 +88,14 @@ impl Encrypted {
         clock: Arc<dyn Clock>,
     ) -> Self {
         Self { store, own, rule, clock, seen: Mutex::default() }
+    }
+
+    /// Takes over the keys that the location's former client has seen, unless the key file has lost the current one.
+    pub(super) fn inherit(&self, former: &Self) {
+        let former = former.seen();
+        if former.current.as_ref().is_some_and(|it| self.own.iter().flatten().any(|own| own == it)) {
+            *self.seen() = Seen { records: None, ..former.clone() };
+        }
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
@@ -132,6 +142,9 @@ impl Encrypted {
         add_keys(&mut seen.keys, &records.keys);
         if seen.current.as_ref().is_none_or(|it| records.keys.contains(it)) {
             seen.current = records.keys.first().cloned();
+        }
+        if let Some(id) = &records.current_id {
+            seen.is_outdated = seen.keys.iter().all(|it| it.id() != *id);
         }
         seen.records = Some(records.clone());
         Ok(records)
@@ -182,8 +195,12 @@ impl Encrypted {
     /// Checks the records now, and stores the keys again that they have lost, if this is the store of the archive.
     pub(super) async fn repair_records(&self, archive: &str) -> Result<(), Error> {
         if !self.own()?.is_empty() {
-            self.read_records().await?;
-            self.key_for(&format!("data/{archive}/")).await?;
+            let records = self.read_records().await?;
+            let can_repair =
+                |seen: &Seen| !seen.is_outdated && seen.keys.iter().any(|it| !records.keys.contains(it));
+            if can_repair(&self.seen()) {
+                self.key_for(&format!("data/{archive}/")).await?;
+            }
         }
         Ok(())
     }

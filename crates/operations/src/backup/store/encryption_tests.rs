@@ -182,6 +182,29 @@ async fn a_running_node_stores_lost_keys_again() {
     }
 }
 
+#[tokio::test]
+async fn a_changed_key_file_keeps_the_retired_keys_unless_it_is_wrong() {
+    let (site, old) = (Site::new("inherited-keys").await, "catalogs/1");
+    site.write(&site.node(&[1]), old).await.unwrap();
+    let [former, wrong, next] = [&[2, 1][..], &[3], &[2]].map(|file| site.node(file));
+    site.write(&former, "archives/a").await.unwrap();
+    wrong.inherit(&former);
+    assert!(matches!(site.write(&wrong, "catalogs/2").await, Err(Error::Key(_))));
+
+    next.inherit(&former);
+    let outdated = site.node(&[1]);
+    outdated.repair_records("a").await.unwrap();
+    for number in [1, 2] {
+        site.raw.delete(&format!("keys/{number:020}")).await.unwrap();
+    }
+    for node in [wrong, outdated] {
+        node.repair_records("a").await.unwrap();
+    }
+    assert_eq!(site.raw.list("keys", "").await.map(|it| it.len()), Ok(0));
+    next.repair_records("a").await.unwrap();
+    assert_eq!(site.node(&[2]).get(old).await, Ok(Some(TEXT.into())));
+}
+
 #[test]
 fn damage_is_never_taken_for_a_wrong_key_nor_encryption_for_damage() {
     let stored = key(1).encrypt("a", TEXT.as_bytes()).unwrap();

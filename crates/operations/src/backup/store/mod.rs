@@ -160,6 +160,9 @@ impl Stores {
         }
         let clock = Arc::new(RealClock::new());
         let encrypted = Arc::new(Encrypted::new(client.clone(), keys.clone(), self.rule.clone(), clock));
+        if let Some(former) = connections.get(url) {
+            encrypted.inherit(&former.encrypted);
+        }
         let connection = Arc::new(Connection { client, encrypted, options, keys });
         if connections.len() >= CONNECTIONS_MAX {
             connections.clear();

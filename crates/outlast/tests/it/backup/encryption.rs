@@ -119,6 +119,9 @@ fn an_archive_is_encrypted_and_rotated_and_only_its_key_restores_it() {
     create(&server, "orders");
     assert_ne!(key_id(&server), retired);
     assert_eq!(objects(&store, "snapshots").len(), 1, "a wrong key is not healed like damage");
+    write_keys(&keys, &["b"]);
+    std::fs::rename(store.join("keys"), scratch.join("lost")).unwrap();
+    until_it_is(|| store.join("keys").join(format!("{:020}", 1)).exists(), |exists| *exists);
     server.kill();
     assert_hidden(&store, SECRET);
 
