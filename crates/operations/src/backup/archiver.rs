@@ -286,7 +286,9 @@ pub(super) fn problem(
     let cause = Some(progress.error.clone()).filter(|error| !error.is_empty()).or(late)?;
     let code = match (progress.is_forked, status.has_open_gap()) {
         (true, _) => &codes::BACKUP_FORKED,
-        _ if progress.error.starts_with(codes::BACKUP_KEY.id) => &codes::BACKUP_KEY,
+        _ if cause.starts_with(codes::BACKUP_KEY.id) => {
+            return Some((&codes::BACKUP_KEY, cause[codes::BACKUP_KEY.id.len()..].trim_start().to_owned()));
+        }
         (false, true) => &codes::BACKUP_GAP,
         (false, false) => &codes::BACKUP_LAGGING,
     };

@@ -28,6 +28,7 @@ impl ObjectStores {
     pub fn adopt_new_store<'a>(&'a self, view: &'a HubView) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             self.archive_of(view)?;
+            self.check_encryption(&self.node.layout().await?)?;
             self.set_up_store(&view.backup.url).await?;
             self.repair_descriptor(view, StoreIdentity::Attested).await
         })

@@ -80,11 +80,15 @@ fn encryption_outlasts_the_key_records_and_the_setting_until_an_operator_ends_it
         BackedUp::start(1, settings([key_file(&scratch.join("keys"), "a")]));
     server.stop();
     std::fs::remove_dir_all(store.join("keys")).unwrap();
-    let server = Server::start_with(&node.join("data"), FREQUENT);
+    let mut server = Server::start_with(&node.join("data"), FREQUENT);
     start(&server, "orders", SECRET);
     refused(&server, "backup create orders", "OL-6040");
-    refused(&server, "backup create orders --new-store", "OL-6040");
     assert_hidden(&store, SECRET);
+    server.stop();
+    std::fs::remove_dir_all(&store).unwrap();
+    server.restart();
+    refused(&server, "backup create orders --new-store", "OL-6040");
+    assert!(!store.exists());
 
     let enable = format!("backup enable orders --to {}", file_url(&scratch.join("new")));
     assert!(

@@ -54,7 +54,7 @@ super::codes! { LINK_CODES
     Error BACKUP_KEY "OL-6040" "backup encryption key is wrong or missing" {
         "The backup is encrypted with a key that the node's `backup.encryption_key_file` does not hold, or that file cannot be read. Or the cluster encrypts its backups, and the node has no key."
         "The backup is not damaged. This node cannot restore, extend or prune it. Task hubs keep accepting writes."
-        "Put the key that the message names into `backup.encryption_key_file` on every node. Nodes reread the file without a restart. If the key is lost, back up to a new URL."
+        "Put the backup's key into `backup.encryption_key_file` on every node. Nodes reread the file, but setting its path needs a restart. If the key is lost, back up to a new URL."
     }
     Warning RESTORE_STALLED "OL-6041" "restore is waiting for its backup store" {
         "The store is unavailable or does not respond, or the node that stages the restore lacks credentials or the encryption key."
