@@ -92,7 +92,10 @@ impl BackupService {
                 false => Box::pin(self.find_named(&selector, named)).await?,
             };
             self.stores.check_not_rehearsed(&found.url).await?;
-            let archives = self.plan_expiry(&found, named).await?;
+            let mut archives = self.plan_expiry(&found, named).await?;
+            if named.is_empty() {
+                archives.extend(self.undescribed(found.clone()).await?);
+            }
             if let Some(ArchiveExpiry { archive, kept: Some(why), .. }) =
                 archives.iter().find(|it| it.kept.is_some() && !named.is_empty())
             {
@@ -131,6 +134,16 @@ impl BackupService {
         Ok(found)
     }
 
+    /// The archives that have lost their descriptor, and with it their retention period.
+    async fn undescribed(&self, mut found: HubHistory) -> Result<Vec<ArchiveExpiry>, OperationError> {
+        let described = Vec::from_iter(found.histories.archives.keys().cloned());
+        self.find_lost(&mut found).await?;
+        found.histories.archives.retain(|id, _| !described.contains(id));
+        let kept = Some("its descriptor is lost; name it with --archive".to_owned());
+        let planned = self.plan_expiry(&found, &[]).await?;
+        Ok(planned.into_iter().map(|it| ArchiveExpiry { kept: kept.clone(), ..it }).collect())
+    }
+
     async fn plan_expiry(
         &self,
         found: &HubHistory,
@@ -153,7 +166,12 @@ impl BackupService {
     }
 
     /// The record comes first, so that nothing lists a partial archive, and the descriptor last, so that a retry finds it.
-    async fn delete_archive(&self, found: &mut HubHistory, id: &str, meter: &Meter) -> Result<(), Error> {
+    async fn delete_archive(
+        &self,
+        found: &mut HubHistory,
+        id: &str,
+        meter: &Meter,
+    ) -> Result<(), OperationError> {
         let history = found.histories.all.iter_mut().find(|it| it.founding(id).is_some());
         let (Some(history), Some((archive, descriptor))) = (history, found.histories.archives.get(id)) else {
             return Ok(());
@@ -166,7 +184,8 @@ impl BackupService {
                 Record { archive: id.to_owned(), cluster: descriptor.cluster.clone(), ..Record::default() };
             history.push(record.followed_by(Cause::Expired, self.now()));
             if !history.save(&archive.bucket).await? {
-                return Err(Error::Unavailable(format!("the history of {:?} has just changed", history.hub)));
+                let why = format!("the history of {:?} has just changed; run the command again", history.hub);
+                return Err(OperationError::Coded(&codes::ARCHIVE_IN_USE, why));
             }
         }
         if archive.bucket.open(id).await.is_err_and(|it| it.is_damage()) {
@@ -178,7 +197,7 @@ impl BackupService {
             store.delete_many(&paths).await?;
             meter.advance(sizes.iter().sum());
         }
-        store.delete(&format!("archives/{id}")).await
+        Ok(store.delete(&format!("archives/{id}")).await?)
     }
 
     /// Only the owner deletes, and only while its own archive has passed verification.

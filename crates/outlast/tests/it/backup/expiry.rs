@@ -68,6 +68,7 @@ fn a_lost_earlier_archive_is_listed_fails_one_verification_and_can_be_deleted() 
         assert_eq!((&listed["archive"], &listed["problem"]["code"]), (&json!(old), &json!("OL-6006")));
         assert!(refused(&server, "backup verify orders", "OL-6006").contains(&old));
         run(&server, "backup verify orders");
+        assert!(field(&run(&server, "backup expire orders --dry-run")["archives"], "archive").contains(&old));
 
         run(&server, &format!("backup expire orders --archive {old} --yes"));
         assert!(tree(&data).iter().all(|it| it.0.is_dir()) && !descriptor.exists());
