@@ -13,6 +13,7 @@ mod requests;
 mod scan;
 mod span_reader;
 mod submit;
+mod targets;
 mod values;
 
 use std::sync::Arc;
@@ -32,11 +33,11 @@ use self::coverage::{Coverage, Restarted};
 pub(super) use self::coverage::{Logged, Visitor};
 use self::earlier::audit_detail;
 use self::log::HubLog;
-use self::repeats::refuse_overtaken;
 pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
 use self::scan::{Scan, Tally, unverified};
 use self::submit::{Spool, submit_pending};
+use self::targets::refuse_newer_targets;
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
 
 const UNSEEN_REPEATS: &str = "a request that its client retried or another cluster replayed over ten minutes ago would take effect twice";
@@ -102,7 +103,9 @@ impl BackupService {
                 Box::pin(self.refuse_submitted(names, self.keys_remembered_since(), &mut found)).await?;
                 receipt.warnings.push(format!("{UNSEEN_REPEATS}: {why}"));
             }
-            refuse_overtaken(&mut found);
+            if !options.again || options.positions.is_empty() {
+                Box::pin(refuse_newer_targets(&hub, &mut found)).await?;
+            }
             let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();
             if repeats > 0 {
                 receipt.warnings.push(format!("{repeats} of these commands were applied by an earlier replay or retry, and were not sent again"));

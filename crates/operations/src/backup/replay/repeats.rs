@@ -1,9 +1,8 @@
 //! Finds in the receiving hub's own backup which of the selected commands it has applied before.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::{ReplayKind, ReplayOutcome, ReplayRequest};
+use api::{ReplayOutcome, ReplayRequest};
 use archive::show_time;
 use archive::stage::salvage::Outcome;
 use engine::catalog::HubView;
@@ -81,23 +80,6 @@ impl BackupService {
     }
 }
 
-/// Refuses to end or remove an instance that a later start, which the hub already has, may have replaced.
-pub(super) fn refuse_overtaken(found: &mut [Found]) {
-    let mut started = BTreeSet::new();
-    for command in found.iter_mut().rev() {
-        let is_destructive =
-            matches!(command.listed.kind, ReplayKind::Terminate | ReplayKind::Purge | ReplayKind::Restart);
-        if is_destructive && command.is_pending() && started.contains(&command.id) {
-            command.refuse("it would hit the instance of a later start");
-        }
-        if command.listed.kind == ReplayKind::Start
-            && matches!(command.listed.outcome, ReplayOutcome::Applied | ReplayOutcome::Present)
-        {
-            started.insert(command.id.clone());
-        }
-    }
-}
-
 fn pending(found: &mut [Found]) -> Vec<&mut Found> {
     found.iter_mut().filter(|it| it.is_pending()).collect()
 }
@@ -117,7 +99,7 @@ fn refuse_uncertain(uncertain: &[Uncertain], kept: &[Span], found: &mut [Found])
 
 #[cfg(test)]
 mod tests {
-    use api::ReplayedCommand;
+    use api::{ReplayKind, ReplayedCommand};
     use engine::id::InstanceId;
 
     use super::super::ancestry::Bound;
@@ -135,18 +117,7 @@ mod tests {
         };
         let (archive, id) = (archive.to_owned(), InstanceId::parse("order").unwrap());
         let (at, original) = (Timestamp::ZERO, Outcome::Applied);
-        Found { archive, entry, at, id, key: [0; 32], original, spooled: (0, 0), listed }
-    }
-
-    #[test]
-    fn a_purge_is_refused_once_the_hub_has_the_start_that_followed_it() {
-        for (start, is_sent) in [(ReplayOutcome::Pending, true), (ReplayOutcome::Present, false)] {
-            let mut found = [1, 2, 3].map(|index| start_at("a", (0, index)));
-            (found[0].listed.kind, found[1].listed.outcome) = (ReplayKind::Purge, start);
-            found[2].listed.kind = ReplayKind::Purge;
-            refuse_overtaken(&mut found);
-            assert_eq!([found[0].is_pending(), found[2].is_pending()], [is_sent, true]);
-        }
+        Found { archive, entry, at, id, key: [0; 32], original, execution: None, spooled: (0, 0), listed }
     }
 
     #[test]

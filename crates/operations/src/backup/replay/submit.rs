@@ -17,6 +17,7 @@ use procedures::OperationError;
 use prost::Message as _;
 
 use super::scan::Found;
+use super::targets::TakenIds;
 use crate::backup::Scratch;
 
 /// How long a request waits for a worker to finish the termination before it.
@@ -69,8 +70,12 @@ impl Spool {
 /// Stops at the first unconfirmed command, so that no later one overtakes it.
 pub(super) async fn submit_pending(hub: &Hub, commands: &mut [Found], spool: &mut Spool, meter: &Meter) {
     meter.expect(commands.iter().filter(|it| it.is_pending()).map(|it| it.spooled.1 as u64).sum());
-    let mut wait = TERMINATION_WAIT;
+    let (mut wait, mut taken) = (TERMINATION_WAIT, TakenIds::default());
     for found in commands.iter_mut().filter(|it| it.is_pending()) {
+        taken.check(found);
+        if !found.is_pending() {
+            continue;
+        }
         (found.listed.outcome, found.listed.error) = match submit(hub, found, spool, &mut wait).await {
             Ok(Reply::Refused(refusal)) => (ReplayOutcome::Refused, Some(explain(refusal))),
             Ok(reply) if took_effect(&reply) => (ReplayOutcome::Applied, None),
@@ -80,6 +85,7 @@ pub(super) async fn submit_pending(hub: &Hub, commands: &mut [Found], spool: &mu
         if found.listed.outcome == ReplayOutcome::Unknown {
             return;
         }
+        taken.note(found);
         meter.advance(found.spooled.1 as u64);
     }
 }

@@ -363,3 +363,31 @@ fn a_replay_of_an_archive_without_its_end_submits_the_rest_and_fails() {
     assert!(incomplete(&server)["unknown"].to_string().contains("outlast hub undelete orders-replaced-"));
     assert_eq!(instances(&server, "orders"), ["first", "uploaded"]);
 }
+
+/// The receipt of a replay, whatever its exit code.
+fn receipt(server: &Server, options: &str) -> Value {
+    let mut program =
+        server.outlast(&words(&format!("--quiet -o json backup replay orders --yes {options}")));
+    program.ended();
+    serde_json::from_str(&program.so_far()).unwrap_or_else(|_| panic!("{}", program.so_far()))
+}
+
+#[test]
+fn a_replayed_termination_hits_only_the_instance_that_its_original_met() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
+    for id in ["replayed", "restarted-by-client"] {
+        start(&server, "orders", id);
+    }
+    for id in ["first", "replayed", "restarted-by-client"] {
+        run(&server, &format!("--hub orders instance terminate {id} --yes"));
+    }
+    replace(&server, &first);
+    start(&server, "orders", "restarted-by-client");
+    run(&server, "backup replay orders --instance replayed --yes");
+
+    let commands = receipt(&server, "--kind terminate")["commands"].take();
+    assert_eq!([0, 1, 2].map(|at| &commands[at]["outcome"]), ["applied", "applied", "refused"], "{commands}");
+    let position = commands[2]["position"].as_str().unwrap();
+    let forced = receipt(&server, &format!("--kind terminate --again --position {position}"));
+    assert_eq!(field(&forced["commands"], "outcome"), ["applied"]);
+}
