@@ -97,7 +97,7 @@ pub struct ReplayReceipt {
     /// The resolved start of the window, if the request had one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// The archive is complete through this time. Later commands may be missing.
+    /// The window is complete through this time. Later commands may be missing.
     pub archived_through: String,
     /// Commands that were left out because of their kind.
     pub other_kinds: u64,

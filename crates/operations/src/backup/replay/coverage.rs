@@ -77,6 +77,8 @@ impl HubLog<'_> {
         visitor: V,
     ) -> Result<(V, Coverage), OperationError> {
         let (mut visitor, mut coverage) = (visitor, Coverage::default());
+        // The archives that are complete beyond `until`. A gap after them does not concern the window.
+        let mut sufficient = Vec::new();
         for span in spans {
             let is_flushed = Box::pin(self.flush(span)).await;
             // Before the read, because the last entries may still be on their way.
@@ -94,7 +96,10 @@ impl HubLog<'_> {
             let caveats = Caveats::load(&archive).await?;
             coverage.caveats.push(caveats.clone());
             let earlier = Box::pin(self.predecessors(&span.archive)).await?;
-            let follows_gap = self.moves.arrivals.contains_key(&span.archive) && earlier.is_empty();
+            let left = self.moves.arrivals.get(&span.archive);
+            let follows_gap = left.is_some_and(|it| !sufficient.contains(&it)) && earlier.is_empty();
+            let passes_until = until.is_some_and(|until| until <= coverage.through);
+            sufficient.extend(passes_until.then_some(&span.archive));
             let moved = (is_continued && span.through == Bound::END).then(|| self.service.now());
             let times = |at| self.ancestry.restore_times(&span.archive, at);
             let reader = SpanReader {
@@ -122,7 +127,7 @@ impl HubLog<'_> {
             }));
             let is_final = freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it)));
             if !is_final && !is_continued {
-                let is_covered = is_flushed || until.is_some_and(|until| until <= coverage.through);
+                let is_covered = is_flushed || passes_until;
                 coverage
                     .unknown
                     .extend((!is_covered).then(|| self.open_end(&span.archive, coverage.through)));

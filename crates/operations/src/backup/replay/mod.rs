@@ -89,7 +89,8 @@ impl BackupService {
             let (scan, coverage) = Box::pin(self.collect(&request, &log, &mut window, &kept)).await?;
             let Scan { mut found, mut spool, mut receipt, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
-            (receipt.archived_through, receipt.unknown) = (show_time(coverage.through), coverage.unknown);
+            let through = request.until.map_or(coverage.through, |until| until.min(coverage.through));
+            (receipt.archived_through, receipt.unknown) = (show_time(through), coverage.unknown);
             if let Some(at) = selector.at.or(request.until) {
                 receipt
                     .warnings

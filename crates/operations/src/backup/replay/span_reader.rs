@@ -6,7 +6,8 @@ use archive::Archive;
 use archive::restarts::Restart;
 use archive::stage::Meter;
 use archive::stage::salvage::{LOG_END, LogScan};
-use engine::partition::command::Command;
+use engine::id::LogId;
+use engine::partition::command::{Command, Entry};
 use engine::partition::maintenance::{FROZEN_RESTORED, FROZEN_SUPERSEDED, Maintain, Operation, maintenance};
 use engine::partition::view;
 use engine::time::Timestamp;
@@ -44,6 +45,24 @@ pub(super) struct Ends {
     pub(super) freezes: Vec<Vec<String>>,
     /// For each partition that may have continued on an older disk before it was superseded, a time before that.
     pub(super) before_restart: Vec<Timestamp>,
+}
+
+fn is_first_thaw(entry: &Entry) -> bool {
+    matches!(
+        &entry.command,
+        Some(Command::Maintain(Maintain { operation: Some(Operation::Thaw(it)), .. })) if it == FROZEN_RESTORED
+    )
+}
+
+/// Reads on from an entry that is not applied yet. The gaps there do not concern the window.
+async fn thaws_later(scan: &mut LogScan<'_>, id: LogId, entry: Entry) -> Result<bool, OperationError> {
+    let (gaps, mut next) = (scan.gaps.len(), Some((id, entry)));
+    while let Some((id, entry)) = next.take_if(|it| !is_first_thaw(&it.1)) {
+        scan.apply(id, &entry)?;
+        next = scan.next_entry().await?;
+    }
+    scan.gaps.truncate(gaps);
+    Ok(next.is_some())
 }
 
 impl SpanReader {
@@ -86,13 +105,9 @@ impl SpanReader {
                     &entry.command,
                     Some(Command::Maintain(Maintain { operation: Some(Operation::Freeze(it)), .. })) if it == FROZEN_SUPERSEDED
                 );
-                if let Some(Command::Maintain(Maintain {
-                    operation: Some(Operation::Thaw(reason)), ..
-                })) = &entry.command
-                {
-                    lacks_thaw &= reason != FROZEN_RESTORED;
-                }
+                lacks_thaw &= !is_first_thaw(&entry);
                 if self.until.is_some_and(|until| Timestamp::from(entry.at) > until) {
+                    lacks_thaw = lacks_thaw && !thaws_later(&mut scan, id, entry).await?;
                     is_at_end = false;
                     break;
                 }

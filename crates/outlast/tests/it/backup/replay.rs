@@ -391,3 +391,18 @@ fn a_replayed_termination_hits_only_the_instance_that_its_original_met() {
     let forced = receipt(&server, &format!("--kind terminate --again --position {position}"));
     assert_eq!(field(&forced["commands"], "outcome"), ["applied"]);
 }
+
+#[test]
+fn a_slice_is_complete_through_its_end_whatever_follows() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    start(&server, "orders", "inside");
+    let until = create(&server, "orders");
+    start(&server, "orders", "outside");
+    for _ in 0..2 {
+        replace(&server, &first);
+        create(&server, "orders");
+    }
+    let receipt = run(&server, &format!("backup replay orders --since {first} --until {until} --yes"));
+    assert_eq!(receipt["archived_through"], json!(until));
+    assert_eq!(instances(&server, "orders"), ["first", "inside"]);
+}
