@@ -105,6 +105,10 @@ impl Client {
         Self { is_dry_run, ..self.clone() }
     }
 
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.is_dry_run
+    }
+
     /// For requests that the server may hold for up to `wait`.
     pub(crate) fn waiting(&self, wait: Duration) -> Self {
         Self { timeout: TIMEOUT.saturating_add(wait), ..self.clone() }

@@ -134,8 +134,12 @@ async fn replay(
         BackupSource { at: options.since.take(), from: options.from.take(), archive: options.archive.take() };
     let (selector, until) =
         (selector(&app, &hub, &source)?, restore_time(options.until.as_deref(), app.api.wall())?);
-    if selector.at.is_none() && source.at.or(source.from).is_some() {
-        return Err(Problem::new(&codes::BODY_INVALID, "`since` must be a time, and `from` requires it"));
+    if selector.at.is_none() && source.at.is_some() {
+        return Err(Problem::new(&codes::BODY_INVALID, "`since` must be a time"));
+    }
+    if selector.at.is_none() && source.from.is_some() {
+        let why = "`from` requires `since`; otherwise a replay finds the hub's locations itself";
+        return Err(Problem::new(&codes::BODY_INVALID, why));
     }
     if options.failover.is_some() && (selector.at.is_some() || selector.archive.is_some()) {
         return Err(Problem::new(&codes::BODY_INVALID, "`failover` excludes `since` and `archive`"));

@@ -1,5 +1,6 @@
 //! Follows long operations on the server, and shows their progress on standard error.
 
+use runtime::observe::codes;
 use std::io::{IsTerminal, Write, stderr};
 use std::time::{Duration, Instant};
 
@@ -86,9 +87,15 @@ pub(crate) async fn run_task(
     global: &Global,
 ) -> Result<Document<api::BackupTaskResult>, Failed> {
     let path = start.path.clone();
-    follow_task(client, &client.send(start).await?.id, label, global)
-        .await
-        .map_err(|it| it.with_hub_of(&path))
+    follow_task(client, &client.send(start).await?.id, label, global).await.map_err(|failed| {
+        let is_interrupted = failed.is(&codes::UNAVAILABLE) || failed.is(&codes::BACKUP_TASK_NOT_FOUND);
+        let failed = failed.with_hub_of(&path);
+        if is_interrupted && !client.is_dry_run() {
+            failed.after_change("the operation had started, and may be applied in part".to_owned())
+        } else {
+            failed
+        }
+    })
 }
 
 /// Polls without a pause, because the server holds each request while the task runs.
