@@ -240,7 +240,20 @@ impl BackupService {
             );
         };
         let at = Timestamp::from(purge.at).minus(Duration::from_nanos(1));
-        let mut point = self.restore_point(&Selector { at: Some(at), ..request.selector.clone() }).await?;
+        let mut point = match self.restore_point(&Selector { at: Some(at), ..request.selector.clone() }).await
+        {
+            // A bulk undo reads the log, which also covers the times between two locations.
+            Err(OperationError::Archive(archive::Error::NoRestorePoint(why))) => {
+                let (hub, at) = (hub.name(), show_time(purge.at.into()));
+                let undo = format!(
+                    "outlast instance restore --hub {hub} --purged-since {at} --purged-until {at} --prefix {}",
+                    api::shell_word(request.id.as_str())
+                );
+                let why = format!("{why}. If the backup moved at that time, run `{undo}`");
+                return Err(archive::Error::NoRestorePoint(why).into());
+            }
+            point => point?,
+        };
         // A cut can retreat, and entries can share a time. Either could omit the instance's last turn.
         let lineages = point.archive.lineage..=point.archive.lineage.max(point.descriptor.recovered_lineage);
         if lineages.contains(&purge.lineage) && request.selector.archive.is_none() {

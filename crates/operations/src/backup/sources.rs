@@ -98,20 +98,24 @@ impl BackupService {
             found => return Ok(found?),
         };
         let time = selector.at.map_or_else(String::new, |at| format!(" at {}", show_time(at)));
-        let advice = Box::pin(self.former_advice(selector, &history)).await.unwrap_or_default();
+        let advice = Box::pin(self.location_advice(selector, &history)).await;
+        let advice = advice.filter(|_| !why.contains("--from")).unwrap_or_default();
         Err(Error::NoRestorePoint(format!("{:?} has no restore point{time}: {why}{advice}", selector.hub))
             .into())
     }
 
-    /// Names the locations that the hub has left, if the selector's time precedes its newest archive.
-    async fn former_advice(&self, selector: &Selector, history: &HubHistory) -> Option<String> {
-        let started = Timestamp::from(history.archives().first()?.1.started);
-        selector.at.filter(|at| *at < started && selector.archive.is_none())?;
+    /// Names the hub's other locations, unless the selector's time lies within its current archive.
+    async fn location_advice(&self, selector: &Selector, history: &HubHistory) -> Option<String> {
         let view =
             self.stores.hubs_with_locations().await.ok()?.into_iter().find(|it| it.name == selector.hub)?;
-        let others = view.former_locations.iter().rev().filter(|it| **it != history.url);
+        let started = history.archives().first().map(|it| Timestamp::from(it.1.started));
+        let is_current =
+            view.backup.url == history.url && started.zip(selector.at).is_some_and(|it| it.0 <= it.1);
+        let all = std::iter::once(&view.backup.url).chain(view.former_locations.iter().rev());
+        let others = all.filter(|it| !it.is_empty() && **it != history.url);
         let options = Vec::from_iter(others.map(|it| format!("--from {}", api::shell_word(it))));
-        (!options.is_empty()).then(|| format!(". For times before a move, pass {}", options.join(" or ")))
+        (!options.is_empty() && !is_current && selector.archive.is_none())
+            .then(|| format!(". The hub has other backup locations; pass {}", options.join(" or ")))
     }
 
     /// A new scratch file name.
