@@ -59,7 +59,7 @@ impl BackupService {
             require_cluster_version(&self.node).await?;
             let (view, hub) = self.node.current_hub(&request.hub).await?;
             self.stores.archive_of(&view)?;
-            let log = Box::pin(self.hub_log(&view.name, None, &meter)).await?;
+            let log = Box::pin(self.hub_log(&view.name, (None, None), &meter)).await?;
             let (spans, began) =
                 Box::pin(log.kept_since(request.since.minus(Duration::from_nanos(1)))).await?;
             let (since, until, is_dry) =

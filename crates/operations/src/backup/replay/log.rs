@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::history::{Histories, Record};
+use archive::history::{Cause, Histories, Record};
 use archive::stage::Meter;
 use archive::stage::salvage::{is_continuation, kept_through};
 use archive::{Archive, Error, Timeline};
@@ -35,6 +35,8 @@ pub(in crate::backup) struct HubLog<'a> {
     pub(super) ancestry: Ancestry,
     /// The hub's own archive. A hub without a backup has a name that no archive has.
     pub(super) current: String,
+    /// Whether `current` is no later archive of this history: it does not exist, or an unrelated hub writes it.
+    pub(super) is_current_apart: bool,
     /// Why the location from which the hub was restored cannot be read.
     unread_source: Option<String>,
     pub(super) moves: Moves,
@@ -58,10 +60,12 @@ pub(super) struct Uncertain {
 
 impl BackupService {
     /// Reads a hub's history at `url`, by default its own location. The catalog adds what the records lack.
+    ///
+    /// A former location may know neither the hub's archive nor its source. Its history with `archive` leads to them.
     pub(in crate::backup) async fn hub_log(
         &self,
         name: &str,
-        url: Option<&str>,
+        (url, archive): (Option<&str>, Option<&str>),
         meter: &Arc<Meter>,
     ) -> Result<HubLog<'_>, OperationError> {
         let catalog = self.node.catalog();
@@ -72,16 +76,18 @@ impl BackupService {
             (view.map(|it| &it.backup).filter(|it| it.is_enabled()), view.and_then(|it| it.origin.as_ref()));
         let url = url.or(own.map(|it| &*it.url)).or(origin.map(|it| &*it.url)).unwrap_or_default().to_owned();
         let current = own.map_or_else(|| format!("of {name}"), |it| it.archive.clone());
-        let (mut records, mut moves) = (Vec::<Record>::new(), Moves::default());
+        let (mut records, mut moves, mut is_apart) = (Vec::<Record>::new(), Moves::default(), own.is_none());
         if !url.is_empty() {
             let histories = Histories::load(&self.stores.bucket(&url)?, name).await?;
             let history = histories.of_archive(&current).or_else(|| histories.of_archive(&origin?.archive));
-            if let Some(history) = history {
+            is_apart |= history.is_none();
+            if let Some(history) = history.or_else(|| histories.of_archive(archive?)) {
                 records = founding_records(&history.records);
                 moves = Box::pin(self.stores.join_moves(&url, history, &mut records)).await;
             }
         }
-        if records.iter().all(|it| it.archive != current) {
+        let is_unrecorded = records.iter().all(|it| it.archive != current);
+        if is_unrecorded {
             records.push(Record { archive: current.clone(), ..Record::default() });
         }
         let writer = |archive: &str| {
@@ -117,6 +123,7 @@ impl BackupService {
             restores,
             ancestry,
             current,
+            is_current_apart: is_apart && is_unrecorded,
             unread_source,
             moves,
             continuations: Mutex::default(),
@@ -265,6 +272,25 @@ impl HubLog<'_> {
             }
         }
         Ok((spans, began))
+    }
+
+    /// The span from the last restore point up to `since`, if moves have put that into another archive or location.
+    pub(super) async fn span_across_move(
+        &self,
+        since: Timestamp,
+        from: Option<&str>,
+    ) -> Result<Option<Span>, OperationError> {
+        let is_known = |url: &str| url == self.url || self.moves.locations.values().any(|it| it == url);
+        let mut records = self.ancestry.0.iter().filter(|_| from.is_none_or(is_known));
+        let live = records.rfind(|it| it.cause() != Cause::Abandoned && it.time() <= since);
+        for id in std::iter::successors(live.map(|it| &it.archive), |it| self.moves.arrivals.get(*it)) {
+            let Ok((archive, _)) = self.open(id).await? else { break };
+            let last = cut(&archive, None).await?.filter(|_| self.successor(id).is_some());
+            if let Some(cut) = cut(&archive, Some(last.map_or(since, |it| it.at.min(since)))).await? {
+                return Ok(Some(Span::rest(id, Bound::at(&cut.points))));
+            }
+        }
+        Ok(None)
     }
 
     /// The archive from which the backup has moved to `arrival`, if the stores show that no entry is missing between them.

@@ -27,6 +27,7 @@ use futures_util::future::BoxFuture;
 use node::Hub;
 use node::catalog::access::audit_event;
 use procedures::OperationError;
+use runtime::observe::codes;
 
 use self::ancestry::{Bound, Span, reach};
 use self::coverage::{Coverage, Restarted};
@@ -75,7 +76,7 @@ impl BackupService {
             let (log, mut window) = Box::pin(self.window(&request, &meter)).await?;
             let mut other = None;
             if options.into.is_some() || selector.from.is_some() {
-                let own = other.insert(Box::pin(self.hub_log(&target.name, None, &meter)).await?);
+                let own = other.insert(Box::pin(self.hub_log(&target.name, (None, None), &meter)).await?);
                 own.ancestry.0.extend(log.ancestry.0.iter().cloned());
                 own.uncertain.extend(log.uncertain.iter().cloned());
             }
@@ -83,8 +84,11 @@ impl BackupService {
             let kept = own.ancestry.leading_to(&own.current);
             if selector.at.is_some() && selector.archive.is_none() {
                 let covered = [&window[..], if options.again { &[] } else { &kept }].concat();
-                let later = log.ancestry.beyond(&window[0].archive, &covered).into_iter();
-                window.extend(later.filter(|it| log.ancestry.is_relation_known(&it.archive, &log.current)));
+                let mut later = log.ancestry.beyond(&window[0].archive, &covered);
+                later.retain(|it| !(log.is_current_apart && it.archive == log.current));
+                window.extend(
+                    later.into_iter().filter(|it| log.ancestry.is_relation_known(&it.archive, &log.current)),
+                );
             }
             let (scan, coverage) = Box::pin(self.collect(&request, &log, &mut window, &kept)).await?;
             let Scan { mut found, mut spool, mut receipt, .. } = scan;
@@ -143,12 +147,24 @@ impl BackupService {
         meter: &Arc<Meter>,
     ) -> Result<(HubLog<'_>, Vec<Span>), OperationError> {
         let Selector { hub, from, archive, at } = &request.selector;
-        if at.is_some() {
-            let point = self.restore_point(&request.selector).await?;
-            let log = self.hub_log(hub, Some(&point.url), meter).await?;
+        if let Some(since) = *at {
+            let point = match self.restore_point(&request.selector).await {
+                Err(error)
+                    if error.code() == &codes::NO_RESTORE_POINT
+                        && archive.is_none()
+                        && since <= self.now() =>
+                {
+                    let log = Box::pin(self.hub_log(hub, (None, None), meter)).await;
+                    let Ok(log) = log else { return Err(error) };
+                    let span = Box::pin(log.span_across_move(since, from.as_deref())).await?;
+                    return Ok((log, vec![span.ok_or(error)?]));
+                }
+                point => point?,
+            };
+            let log = self.hub_log(hub, (Some(&point.url), Some(&point.archive.id)), meter).await?;
             return Ok((log, vec![Span::rest(&point.archive.id, Bound::at(&point.cut.points))]));
         }
-        let log = self.hub_log(hub, from.as_deref(), meter).await?;
+        let log = self.hub_log(hub, (from.as_deref(), None), meter).await?;
         let window = if let Some(id) = request.options.failover {
             let (archive, cut) = self.failover_cut(hub, id).await?;
             log.with_successors(vec![Span::rest(&archive.id, Bound::at(&cut))])

@@ -406,3 +406,46 @@ fn a_slice_is_complete_through_its_end_whatever_follows() {
     assert_eq!(receipt["archived_through"], json!(until));
     assert_eq!(instances(&server, "orders"), ["first", "inside"]);
 }
+
+#[test]
+fn a_replay_since_a_time_starts_in_any_location_and_reads_all_later_ones() {
+    let BackedUp { server, store, first, scratch } = BackedUp::start(1, FREQUENT);
+    let (own, second) = (file_url(&store), file_url(&scratch.join("second")));
+    let move_to = |url: &str| {
+        run(&server, &format!("backup enable orders --to {url}"));
+        create(&server, "orders")
+    };
+    let moved = move_to(&second);
+    start(&server, "orders", "a");
+    run(&server, &format!("hub restore orders --at {first} --from {own} --replace --no-preview --yes"));
+    run(&server, "hub thaw orders --yes");
+    start(&server, "orders", "b");
+    create(&server, "orders");
+    move_to(&own);
+    start(&server, "orders", "c");
+    replace(&server, &first);
+
+    // No location can restore the moment of the move.
+    let left = run(&server, "backup list orders")["history"][1]["at"].take();
+    let windows = [format!("{moved} --from {second}"), moved, left.as_str().unwrap().to_owned()];
+    for window in windows {
+        let listed = run(&server, &format!("backup replay orders --since {window} --dry-run"));
+        assert_eq!(field(&listed["commands"], "id"), ["a", "b", "c"], "{window}: {listed}");
+        assert_eq!(listed["complete"], true, "{window}: {listed}");
+    }
+}
+
+#[test]
+fn a_replay_into_a_copy_on_another_cluster_needs_no_hub_of_the_source_name() {
+    let BackedUp { server, store, first, scratch } = BackedUp::start(1, FREQUENT);
+    start(&server, "orders", "later");
+    let (until, url) = (create(&server, "orders"), file_url(&store));
+    let other = Server::start_with(&scratch.join("other"), FREQUENT);
+    run(&other, &format!("hub restore orders --from {url} --at {first} --as copy --yes"));
+    run(&other, "hub thaw copy --yes");
+    run(
+        &other,
+        &format!("backup replay orders --from {url} --since {first} --until {until} --into copy --yes"),
+    );
+    assert_eq!(instances(&other, "copy"), ["first", "later"]);
+}
