@@ -48,6 +48,13 @@ keywords!(ReplayKind {
     Purge: "purge"
 });
 
+impl ReplayKind {
+    /// Whether it ends, removes or replaces its instance.
+    pub fn is_destructive(self) -> bool {
+        matches!(self, Self::Terminate | Self::Purge | Self::Restart)
+    }
+}
+
 /// Selects archived commands and the task hub that receives them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -80,6 +87,9 @@ pub struct ReplayRequest {
     pub positions: Vec<String>,
     /// Also resubmit commands whose original the receiving hub already contains.
     pub again: bool,
+    /// Also terminate, purge or restart an instance that was started after the original command.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_newer_targets: bool,
     /// Attests that no cluster that wrote the window has run on an older copy of its disks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub attest_latest_disk: bool,

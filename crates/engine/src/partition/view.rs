@@ -97,6 +97,8 @@ pub struct InstanceView {
     pub version: Option<String>,
     /// The execution id.
     pub execution: String,
+    /// The execution that it was started with, if continue-as-new or a rewind has replaced that.
+    pub first_execution: Option<String>,
     /// The runtime status.
     pub status: StatusName,
     /// What it waits for.
@@ -454,6 +456,9 @@ pub(super) fn bare(instance: &Instance) -> InstanceView {
         name: row.name.as_str().to_owned(),
         version: row.version.as_deref().map(str::to_owned),
         execution: row.execution.as_str().to_owned(),
+        first_execution: Some(instance.first_execution())
+            .filter(|it| *it != row.execution.as_str())
+            .map(str::to_owned),
         status: status.shown(),
         waiting: Waiting::of(instance),
         terminating: matches!(status, Status::Terminating(_)),

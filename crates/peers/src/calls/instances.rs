@@ -57,6 +57,8 @@ pub(super) struct WireInstance {
     custom_status: Option<String>,
     #[prost(message, optional, tag = "26")]
     failure: Option<FailureDetails>,
+    #[prost(string, optional, tag = "61")]
+    first_execution: Option<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -213,6 +215,7 @@ impl From<&InstanceView> for WireInstance {
             name: view.name.clone(),
             version: view.version.clone(),
             execution: view.execution.clone(),
+            first_execution: view.first_execution.clone(),
             status: view.status.wire(),
             waiting: Some((&view.waiting).into()),
             terminating: view.terminating,
@@ -241,6 +244,7 @@ impl WireInstance {
             name: self.name,
             version: self.version,
             execution: self.execution,
+            first_execution: self.first_execution,
             status: status(self.status)?,
             waiting: self.waiting.ok_or(Malformed("unknown wait reason"))?.into(),
             terminating: self.terminating,

@@ -52,6 +52,7 @@ fn view(waiting: Waiting) -> InstanceView {
         name: "order".to_owned(),
         version: Some("2".to_owned()),
         execution: "e".to_owned(),
+        first_execution: None,
         status: StatusName::Suspended,
         waiting,
         terminating: true,

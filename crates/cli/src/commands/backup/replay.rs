@@ -99,6 +99,10 @@ impl Selection {
         let request = ReplayRequest {
             into: self.into,
             instances: self.instance,
+            // Only for positions that the operator has named. Those of a confirmation are a filter.
+            allow_newer_targets: window.again
+                && !self.position.is_empty()
+                && self.kind.iter().any(|it| it.is_destructive()),
             kinds: self.kind,
             positions: self.position,
             dry_run: self.dry_run || !self.consent.is_given(),

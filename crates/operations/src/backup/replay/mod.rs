@@ -38,7 +38,6 @@ pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
 use self::scan::{Scan, Tally, unverified};
 use self::submit::{Spool, submit_pending};
-use self::targets::refuse_newer_targets;
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
 
 const UNSEEN_REPEATS: &str = "a request that its client retried or another cluster replayed over ten minutes ago would take effect twice";
@@ -91,7 +90,7 @@ impl BackupService {
                 );
             }
             let (scan, coverage) = Box::pin(self.collect(&request, &log, &mut window, &kept)).await?;
-            let Scan { mut found, mut spool, mut receipt, .. } = scan;
+            let Scan { mut found, mut spool, mut receipt, starts, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
             let through = request.until.map_or(coverage.through, |until| until.min(coverage.through));
             (receipt.archived_through, receipt.unknown) = (show_time(through), coverage.unknown);
@@ -108,8 +107,8 @@ impl BackupService {
                 Box::pin(self.refuse_submitted(names, self.keys_remembered_since(), &mut found)).await?;
                 receipt.warnings.push(format!("{UNSEEN_REPEATS}: {why}"));
             }
-            if !options.again || options.positions.is_empty() {
-                Box::pin(refuse_newer_targets(&hub, &mut found)).await?;
+            if !options.allow_newer_targets {
+                Box::pin(starts.refuse_newer_targets(&hub, &mut found)).await?;
             }
             let repeats = found.iter().filter(|it| it.listed.outcome == ReplayOutcome::Applied).count();
             if repeats > 0 {

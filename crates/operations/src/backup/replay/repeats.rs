@@ -117,7 +117,7 @@ mod tests {
         };
         let (archive, id) = (archive.to_owned(), InstanceId::parse("order").unwrap());
         let (at, original) = (Timestamp::ZERO, Outcome::Applied);
-        Found { archive, entry, at, id, key: [0; 32], original, execution: None, spooled: (0, 0), listed }
+        Found { archive, entry, at, id, key: [0; 32], original, spooled: (0, 0), listed }
     }
 
     #[test]

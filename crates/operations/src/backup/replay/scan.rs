@@ -23,7 +23,7 @@ use runtime::observe::codes;
 use super::ancestry::Span;
 use super::requests::{client_request, describe, instance_or_entity};
 use super::submit::Spool;
-use super::targets::is_destructive;
+use super::targets::Starts;
 use super::values::LoggedValues;
 use super::{Logged, Replay, Visitor};
 
@@ -57,8 +57,6 @@ pub(super) struct Found {
     pub(super) key: Key,
     /// What it did in that archive.
     pub(super) original: Outcome,
-    /// Of a destructive command: the execution that it met there, if the archive shows it.
-    pub(super) execution: Option<String>,
     /// Where the spool has it, with its large values in place.
     pub(super) spooled: (u64, usize),
     pub(super) listed: ReplayedCommand,
@@ -102,8 +100,7 @@ pub(super) struct Scan {
     seen: BTreeMap<Key, String>,
     /// The instances that the replay would start.
     started: BTreeSet<String>,
-    /// By instance, the execution of its last start that no snapshot precedes.
-    early_starts: BTreeMap<String, String>,
+    pub(super) starts: Starts,
     values: LoggedValues,
     pub(super) spool: Spool,
     pub(super) found: Vec<Found>,
@@ -135,7 +132,7 @@ impl Scan {
             kept,
             seen: BTreeMap::new(),
             started: BTreeSet::new(),
-            early_starts: BTreeMap::new(),
+            starts: Starts::default(),
             values: LoggedValues::default(),
             spool,
             found: Vec::new(),
@@ -153,7 +150,9 @@ impl Scan {
 
     fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
         let (archive, partition, index) = (logged.archive, logged.partition, logged.id.index);
-        let execution = self.execution_before(&logged, scan)?;
+        if self.request.options.kinds.iter().any(|it| it.is_destructive()) {
+            self.starts.note(&logged, scan)?;
+        }
         let (original, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
         let mut command = match (logged.entry.command, original) {
             (Some(Command::StorePayload(part)), Outcome::Unknown) => {
@@ -208,29 +207,10 @@ impl Scan {
             id,
             key,
             original,
-            execution,
             spooled,
             listed,
         });
         Ok(())
-    }
-
-    /// See [`Found::execution`]. It must be called before the command is applied.
-    fn execution_before(
-        &mut self,
-        logged: &Logged<'_>,
-        scan: &mut LogScan<'_>,
-    ) -> Result<Option<String>, Error> {
-        let Some(command) = &logged.entry.command else { return Ok(None) };
-        if let (Command::StartOrchestration(start), None) = (command, scan.state_before(logged.id)) {
-            self.early_starts.insert(start.instance.clone(), start.execution.clone());
-        }
-        let target = describe(command).filter(|it| is_destructive(it.0));
-        let Some(id) = target.and_then(|it| InstanceId::parse(it.1).ok()) else { return Ok(None) };
-        Ok(match scan.state_before(logged.id) {
-            Some(table) => table.view(|rows| view::instance(rows, &id, false))?.map(|it| it.execution),
-            None => self.early_starts.get(id.as_str()).cloned(),
-        })
     }
 
     /// Sets the id with which a command is sent. Also returns whether it repeats an earlier command of the window.

@@ -1,39 +1,83 @@
 //! Keeps a replayed command from destroying an instance or entity state that its original never met.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{ReplayKind, ReplayOutcome};
+use archive::stage::salvage::LogScan;
 use engine::id::{EntityId, InstanceId};
-use engine::partition::view::InstanceView;
+use engine::partition::command::{Command, Restart, StartOrchestration};
+use engine::partition::view::{self, InstanceView};
+use engine::time::Timestamp;
 use node::Hub;
 use procedures::OperationError;
 
+use super::Logged;
+use super::requests::describe;
 use super::scan::Found;
 
-pub(super) fn is_destructive(kind: ReplayKind) -> bool {
-    matches!(kind, ReplayKind::Terminate | ReplayKind::Purge | ReplayKind::Restart)
+/// Bounds the search for a root instance.
+const ANCESTORS_MAX: usize = 64;
+
+fn first_execution(instance: &InstanceView) -> &str {
+    instance.first_execution.as_deref().unwrap_or(&instance.execution)
 }
 
-/// A replayed start keeps its execution id. A parent that runs again starts its children again.
-fn is_newer(instance: &InstanceView, command: &Found) -> bool {
-    instance.created > command.at
-        && instance.parent.is_none()
-        && command.execution.as_ref() != Some(&instance.execution)
-}
+/// When instances were originally started, by their first execution id. A replayed start keeps that id.
+#[derive(Default)]
+pub(super) struct Starts(BTreeMap<String, Timestamp>);
 
-/// Refuses the destructive commands whose id the hub has used since, for a client or for another replay.
-pub(super) async fn refuse_newer_targets(hub: &Hub, found: &mut [Found]) -> Result<(), OperationError> {
-    for command in found.iter_mut().filter(|it| it.is_pending() && is_destructive(it.listed.kind)) {
-        if let Ok(entity) = EntityId::parse(command.id.as_str()) {
-            let existing = hub.entity(&entity, false).await?;
-            if existing.is_some_and(|it| it.state_bytes.is_some() && it.modified > command.at) {
-                command.refuse("it would delete a state that has changed since");
-            }
-        } else if hub.instance(&command.id, false).await?.is_some_and(|it| is_newer(&it, command)) {
-            command.refuse("it would hit the instance of a later start");
+impl Starts {
+    /// Notes what an archived command that is not applied yet starts, or meets.
+    pub(super) fn note(&mut self, logged: &Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), archive::Error> {
+        let Some(command) = &logged.entry.command else { return Ok(()) };
+        if let Command::StartOrchestration(StartOrchestration { execution, .. })
+        | Command::Restart(Restart { execution, .. }) = command
+        {
+            self.0.entry(execution.clone()).or_insert(logged.entry.at.into());
         }
+        // Its start may precede the window.
+        if let Some((_, id, _)) = describe(command).filter(|it| it.0.is_destructive())
+            && let (Ok(id), Some(table)) = (InstanceId::parse(id), scan.state_before(logged.id))
+            && let Some(met) = table.view(|rows| view::instance(rows, &id, false))?
+        {
+            self.0.entry(first_execution(&met).to_owned()).or_insert(met.created);
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Whether the hub's instance was started after `at`. A parent that runs again starts its children again.
+    async fn is_newer(&self, hub: &Hub, id: &InstanceId, at: Timestamp) -> Result<bool, OperationError> {
+        let Some(mut instance) = hub.instance(id, false).await? else { return Ok(false) };
+        for _ in 0..ANCESTORS_MAX {
+            let original = self.0.get(first_execution(&instance));
+            if instance.created <= at || original.is_some_and(|it| *it <= at) {
+                return Ok(false);
+            }
+            let Some(Ok(parent)) = instance.parent.map(|it| InstanceId::parse(&it.instance)) else { break };
+            let Some(parent) = hub.instance(&parent, false).await? else { break };
+            instance = parent;
+        }
+        Ok(true)
+    }
+
+    /// Refuses the destructive commands whose id the hub has used since, for a client or for another replay.
+    pub(super) async fn refuse_newer_targets(
+        &self,
+        hub: &Hub,
+        found: &mut [Found],
+    ) -> Result<(), OperationError> {
+        for command in found.iter_mut().filter(|it| it.is_pending() && it.listed.kind.is_destructive()) {
+            if let Ok(entity) = EntityId::parse(command.id.as_str()) {
+                let existing = hub.entity(&entity, false).await?;
+                if existing.is_some_and(|it| it.state_bytes.is_some() && it.modified > command.at) {
+                    command.refuse("it would delete a state that has changed since");
+                }
+            } else if self.is_newer(hub, &command.id, command.at).await? {
+                command.refuse("it would hit the instance of a later start");
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The ids whose replayed start the hub has refused. A client may have taken them while the replay ran.
@@ -52,7 +96,7 @@ impl TakenIds {
 
     /// Refuses a command that was meant for the instance of such a start.
     pub(super) fn check(&self, command: &mut Found) {
-        if is_destructive(command.listed.kind) && self.0.contains(&command.id) {
+        if command.listed.kind.is_destructive() && self.0.contains(&command.id) {
             command.refuse("the hub has refused the start of its instance, so it could hit another");
         }
     }
