@@ -36,7 +36,7 @@ pub(in crate::backup) struct HubLog<'a> {
     /// The hub's own archive. A hub without a backup has a name that no archive has.
     pub(super) current: String,
     /// Whether `current` is no later archive of this history: it does not exist, or an unrelated hub writes it.
-    pub(super) is_current_apart: bool,
+    is_current_apart: bool,
     /// Why the location from which the hub was restored cannot be read.
     unread_source: Option<String>,
     pub(super) moves: Moves,
@@ -320,6 +320,14 @@ impl HubLog<'_> {
             }
         }
         Ok(found)
+    }
+
+    /// The archives after the first of a window, without what it or `kept` reaches.
+    pub(super) fn later_than(&self, window: &[Span], kept: &[Span]) -> Vec<Span> {
+        let mut later = self.ancestry.beyond(&window[0].archive, &[window, kept].concat());
+        later.retain(|it| !(self.is_current_apart && it.archive == self.current));
+        later.retain(|it| self.ancestry.is_relation_known(&it.archive, &self.current));
+        later
     }
 
     /// The archive that a move has started after this one.

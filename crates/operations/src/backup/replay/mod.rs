@@ -82,12 +82,7 @@ impl BackupService {
             let own = other.as_ref().unwrap_or(&log);
             let kept = own.ancestry.leading_to(&own.current);
             if selector.at.is_some() && selector.archive.is_none() {
-                let covered = [&window[..], if options.again { &[] } else { &kept }].concat();
-                let mut later = log.ancestry.beyond(&window[0].archive, &covered);
-                later.retain(|it| !(log.is_current_apart && it.archive == log.current));
-                window.extend(
-                    later.into_iter().filter(|it| log.ancestry.is_relation_known(&it.archive, &log.current)),
-                );
+                window.extend(log.later_than(&window, if options.again { &[] } else { &kept }));
             }
             let (scan, coverage) = Box::pin(self.collect(&request, &log, &mut window, &kept)).await?;
             let Scan { mut found, mut spool, mut receipt, starts, .. } = scan;
