@@ -49,9 +49,9 @@ keywords!(ReplayKind {
 });
 
 impl ReplayKind {
-    /// Whether it ends, removes or replaces its instance.
-    pub fn is_destructive(self) -> bool {
-        matches!(self, Self::Terminate | Self::Purge | Self::Restart)
+    /// Whether it changes how an instance runs or removes it, instead of supplying input.
+    pub fn controls_instance(self) -> bool {
+        !matches!(self, Self::Start | Self::Raise | Self::Signal)
     }
 }
 
@@ -87,7 +87,7 @@ pub struct ReplayRequest {
     pub positions: Vec<String>,
     /// Also resubmit commands whose original the receiving hub already contains.
     pub again: bool,
-    /// Also terminate, purge or restart an instance that was started after the original command.
+    /// Also send a command, such as a purge, to an instance that was started after its original.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub allow_newer_targets: bool,
     /// Attests that no cluster that wrote the window has run on an older copy of its disks.

@@ -102,7 +102,7 @@ impl Selection {
             // Only for positions that the operator has named. Those of a confirmation are a filter.
             allow_newer_targets: window.again
                 && !self.position.is_empty()
-                && self.kind.iter().any(|it| it.is_destructive()),
+                && self.kind.iter().any(|it| it.controls_instance()),
             kinds: self.kind,
             positions: self.position,
             dry_run: self.dry_run || !self.consent.is_given(),
@@ -185,7 +185,7 @@ fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Fail
         ));
     }
     if receipt.commands.iter().any(|it| it.error.is_some()) {
-        global.hint("not every command was applied; select the remaining ones with --position");
+        global.hint("not every command was applied; select the remaining ones with --position. A hub repeats its refusals for ten minutes");
         return Ok(if receipt.commands.iter().any(|it| it.outcome == ReplayOutcome::Unknown) {
             Exit::OutcomeUnknown
         } else {

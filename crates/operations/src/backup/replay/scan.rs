@@ -150,7 +150,7 @@ impl Scan {
 
     fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
         let (archive, partition, index) = (logged.archive, logged.partition, logged.id.index);
-        if self.request.options.kinds.iter().any(|it| it.is_destructive()) {
+        if self.request.options.kinds.iter().any(|it| it.controls_instance()) {
             self.starts.note(&logged, scan)?;
         }
         let (original, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));

@@ -85,7 +85,7 @@ pub(super) async fn submit_pending(hub: &Hub, commands: &mut [Found], spool: &mu
         if found.listed.outcome == ReplayOutcome::Unknown {
             return;
         }
-        taken.note(found);
+        taken.note(hub, found).await;
         meter.advance(found.spooled.1 as u64);
     }
 }
@@ -135,6 +135,7 @@ fn explain(refusal: Refusal) -> String {
         (Refusal::InstanceExists, "an instance with this id exists"),
         (Refusal::NotEnded, "the instance has not ended"),
         (Refusal::NotFailed, "the instance has not failed"),
+        (Refusal::InvalidResetPoint, "the instance's history has no such step to reset to"),
         (Refusal::KeyReused, "another request has used its idempotency key"),
     ];
     texts

@@ -1,6 +1,6 @@
-//! Keeps a replayed command from destroying an instance or entity state that its original never met.
+//! Keeps a replayed command from changing an instance or entity state that its original never met.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::{ReplayKind, ReplayOutcome};
 use archive::stage::salvage::LogScan;
@@ -36,7 +36,7 @@ impl Starts {
             self.0.entry(execution.clone()).or_insert(logged.entry.at.into());
         }
         // Its start may precede the window.
-        if let Some((_, id, _)) = describe(command).filter(|it| it.0.is_destructive())
+        if let Some((_, id, _)) = describe(command).filter(|it| it.0.controls_instance())
             && let (Ok(id), Some(table)) = (InstanceId::parse(id), scan.state_before(logged.id))
             && let Some(met) = table.view(|rows| view::instance(rows, &id, false))?
         {
@@ -60,13 +60,13 @@ impl Starts {
         Ok(true)
     }
 
-    /// Refuses the destructive commands whose id the hub has used since, for a client or for another replay.
+    /// Refuses the terminations, purges and similar commands whose id the hub has used since, for a client or for another replay.
     pub(super) async fn refuse_newer_targets(
         &self,
         hub: &Hub,
         found: &mut [Found],
     ) -> Result<(), OperationError> {
-        for command in found.iter_mut().filter(|it| it.is_pending() && it.listed.kind.is_destructive()) {
+        for command in found.iter_mut().filter(|it| it.is_pending() && it.listed.kind.controls_instance()) {
             if let Ok(entity) = EntityId::parse(command.id.as_str()) {
                 let existing = hub.entity(&entity, false).await?;
                 if existing.is_some_and(|it| it.state_bytes.is_some() && it.modified > command.at) {
@@ -80,23 +80,31 @@ impl Starts {
     }
 }
 
-/// The ids whose replayed start the hub has refused. A client may have taken them while the replay ran.
+/// The ids whose replayed start the hub has refused, each with whether its instance is older than that start.
+///
+/// A newer one is typically the client's own retry, which needs the events.
 #[derive(Default)]
-pub(super) struct TakenIds(BTreeSet<InstanceId>);
+pub(super) struct TakenIds(BTreeMap<InstanceId, bool>);
 
 impl TakenIds {
     /// Notes the outcome of a command that was sent.
-    pub(super) fn note(&mut self, command: &Found) {
-        match (command.listed.kind, command.listed.outcome) {
-            (ReplayKind::Start, ReplayOutcome::Refused) => self.0.insert(command.id.clone()),
-            (ReplayKind::Start, _) => self.0.remove(&command.id),
-            _ => false,
-        };
+    pub(super) async fn note(&mut self, hub: &Hub, command: &Found) {
+        if command.listed.kind != ReplayKind::Start {
+            return;
+        }
+        self.0.remove(&command.id);
+        if command.listed.outcome == ReplayOutcome::Refused {
+            let existing = hub.instance(&command.id, false).await.ok().flatten();
+            self.0.insert(command.id.clone(), existing.is_none_or(|it| it.created < command.at));
+        }
     }
 
     /// Refuses a command that was meant for the instance of such a start.
     pub(super) fn check(&self, command: &mut Found) {
-        if command.listed.kind.is_destructive() && self.0.contains(&command.id) {
+        let kind = command.listed.kind;
+        let is_meant_for_another =
+            |is_older: &bool| kind.controls_instance() || (*is_older && kind == ReplayKind::Raise);
+        if self.0.get(&command.id).is_some_and(is_meant_for_another) {
             command.refuse("the hub has refused the start of its instance, so it could hit another");
         }
     }

@@ -163,6 +163,25 @@ fn a_replayed_purge_waits_for_its_termination_and_is_refused_without_it() {
 }
 
 #[test]
+fn a_replayed_event_waits_for_the_start_that_an_older_instance_blocks() {
+    let BackedUp { server, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
+    let _worker = worker(&server);
+    let has_status =
+        |status: &str| server.poll_json(&words("--hub orders instance show a"), |it| it["status"] == status);
+    orders(&server, "instance start order --id a");
+    has_status("running");
+    let running = create(&server, "orders");
+    orders(&server, "instance terminate a --yes");
+    has_status("terminated");
+    for command in ["purge a --yes", "start order --id a", "raise a unexpected"] {
+        orders(&server, &format!("instance {command}"));
+    }
+    run(&server, &format!("hub restore orders --at {running} --replace --no-preview --yes"));
+    run(&server, "hub thaw orders --yes");
+    refused(&server, "backup replay orders --yes", "the hub has refused the start of its instance");
+}
+
+#[test]
 fn a_backup_problem_is_one_event_for_the_hub() {
     let BackedUp { server, store, scratch, .. } =
         BackedUp::start(4, settings([("OUTLAST_EVENTS__HUBS", "orders".to_owned())]));
