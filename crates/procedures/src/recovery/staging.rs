@@ -86,7 +86,11 @@ pub(super) async fn stage(
     let source = archive.clone();
     let work = async move || {
         let (index, meter) = (part.selected.base_through, Meter::default());
-        let point = recovery::archived_point(&source, partition, index).await?;
+        let mut point = recovery::archived_point(&source, partition, index).await?;
+        // Only a later segment leads to a snapshot whose own segment is lost. The plan has searched from the end.
+        if point.is_none_or(|it| it.index != index) {
+            point = recovery::archived_point(&source, partition, u64::MAX).await?;
+        }
         let point = point.filter(|it| it.index == index).ok_or_else(|| {
             blocked(format!("the backup no longer holds entry {index} of partition {partition}"))
         })?;
