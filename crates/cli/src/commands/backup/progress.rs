@@ -1,8 +1,9 @@
 //! Follows long operations on the server, and shows their progress on standard error.
 
-use runtime::observe::codes;
 use std::io::{IsTerminal, Write, stderr};
 use std::time::{Duration, Instant};
+
+use runtime::observe::codes;
 
 use crate::args::Global;
 use crate::client::Client;

@@ -145,8 +145,9 @@ impl Job for NameCheck {
             let mut earlier = std::mem::take(&mut self.findings);
             for entry in &entries {
                 let Some(view) = layout.hubs.iter().find(|it| is_successor(it, entry)) else { continue };
-                in_use.push((entry, warning(view, entry).is_some()));
-                if let Some((code, cause)) = warning(view, entry) {
+                let warning = warning(view, entry);
+                in_use.push((entry, warning.is_some()));
+                if let Some((code, cause)) = warning {
                     let finding = earlier
                         .remove(&view.name)
                         .unwrap_or_else(|| node.metrics().backups.reporter(&view.name));

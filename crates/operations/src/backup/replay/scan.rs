@@ -27,8 +27,6 @@ use super::targets::Starts;
 use super::values::LoggedValues;
 use super::{Logged, Replay, Visitor};
 
-/// The other kinds stop, repeat or delete work, and are often the very mistake that a restore undid.
-const DEFAULT_KINDS: &[ReplayKind] = &[ReplayKind::Start, ReplayKind::Raise, ReplayKind::Signal];
 /// Positions that one message names.
 const NAMED_MAX: usize = 20;
 
@@ -181,7 +179,9 @@ impl Scan {
             self.receipt.unsupported.extend((!is_present).then_some(request));
             return Ok(());
         };
-        if !if options.kinds.is_empty() { DEFAULT_KINDS } else { &options.kinds }.contains(&kind) {
+        // The other kinds stop, repeat or delete work, and are often the very mistake that a restore undid.
+        let is_default = options.kinds.is_empty() && !kind.controls_instance();
+        if !is_default && !options.kinds.contains(&kind) {
             self.receipt.other_kinds += 1;
             if matches!(kind, ReplayKind::Terminate | ReplayKind::Purge) && self.started.remove(&text) {
                 self.receipt.warnings.push(format!(
