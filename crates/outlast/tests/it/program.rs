@@ -177,6 +177,12 @@ impl Drop for Program {
         // It may have ended already.
         let _ = self.child.kill();
         let _ = self.child.wait();
+        // `libfaketime` removes its shared memory only at a regular exit.
+        if self.name.contains("libfaketime") {
+            for name in ["faketime_shm", "sem.faketime_sem"] {
+                let _ = std::fs::remove_file(format!("/dev/shm/{name}_{}", self.id()));
+            }
+        }
         if std::thread::panicking() {
             self.seen_lines.extend(self.lines.try_iter());
             eprintln!("{}", self.transcript());

@@ -1,13 +1,10 @@
 //! Runs the black-box tests that need network namespaces.
 
-use std::path::PathBuf;
-
 use anyhow::Result;
 
 use super::blackbox::{self, Provider};
 use super::tally::Tally;
 use super::tools::Tool;
-use crate::process::program;
 
 /// The options of `unshare` that make the caller root with a private network and private mounts.
 pub(super) const UNSHARE: &[&str] = &["--map-root-user", "--net", "--mount"];
@@ -25,9 +22,4 @@ pub(super) fn run(tally: &mut Tally) -> Result<()> {
     let runner = format!("--config=target.'cfg(unix)'.runner = {runner:?}");
     let tests = blackbox::tests().args(&[runner.as_str(), "--", "namespaces::", "--test-threads=2"]);
     blackbox::run(tally, tests, PROVIDERS)
-}
-
-/// The value of `LD_PRELOAD` that gives a process a clock that can be set.
-pub(super) fn faketime() -> Option<PathBuf> {
-    Some(program("faketime").args(&["-f", "+0", "printenv", "LD_PRELOAD"]).output().ok()?.trim().into())
 }

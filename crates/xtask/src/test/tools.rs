@@ -1,7 +1,7 @@
 //! Finds the system programs that the full gate needs. Only `.ci/run` installs them.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{dotnet, java, namespaces};
 use crate::process::program;
@@ -43,7 +43,7 @@ impl Tool {
             Self::Namespaces => {
                 runs("unshare", &[namespaces::UNSHARE, &["sh", "-c", namespaces::PROBE]].concat())
             }
-            Self::Faketime => namespaces::faketime(),
+            Self::Faketime => on_path("faketime").and_then(|it| faketime_library(it.parent()?.parent()?)),
             Self::Strace => runs("strace", &["--version"]),
             Self::Rustfmt => runs("cargo", &["fmt", "--version"]),
             Self::Clippy => runs("cargo", &["clippy", "--version"]),
@@ -92,4 +92,14 @@ fn on_path(name: &str) -> Option<PathBuf> {
 
 fn runs(name: &str, arguments: &[&str]) -> Option<PathBuf> {
     on_path(name).filter(|it| program(it).args(arguments).output().is_ok())
+}
+
+/// Finds `libfaketime` under an installation prefix.
+///
+/// The `faketime` program could name it, but fails if a killed process with its id has left a semaphore behind.
+fn faketime_library(prefix: &Path) -> Option<PathBuf> {
+    let multiarch = format!("lib/{}-linux-gnu", std::env::consts::ARCH);
+    let candidates =
+        [&*multiarch, "lib64", "lib"].map(|it| prefix.join(it).join("faketime/libfaketime.so.1"));
+    candidates.into_iter().find(|it| it.is_file())
 }
