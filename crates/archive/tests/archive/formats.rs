@@ -157,7 +157,7 @@ fn maintenance_entries_and_their_rows_keep_their_bytes() {
             url: "s3://b".into(),
             archive: "a".into(),
             keep_days: 7,
-            link: None,
+            ..BackupConfig::default()
         })
         .into(),
         Operation::Progress(progress).into(),

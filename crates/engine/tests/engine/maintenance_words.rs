@@ -24,7 +24,8 @@ pub(crate) fn operation(line: &str) -> Operation {
             url: "s3://bucket".into(),
             archive: line.value("archive"),
             keep_days: 7,
-            link: None,
+            parent: line.value("parent"),
+            ..BackupConfig::default()
         }),
         "progress" => Operation::Progress(ArchiveProgress {
             version: line.number("version"),

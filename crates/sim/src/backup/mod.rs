@@ -165,7 +165,7 @@ pub(crate) fn backup_config(run: &Run) -> BackupConfig {
         url: "sim://".to_owned(),
         archive: run.archive.id.clone(),
         keep_days: KEEP_DAYS,
-        link: None,
+        ..BackupConfig::default()
     }
 }
 

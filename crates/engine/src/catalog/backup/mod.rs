@@ -60,6 +60,9 @@ pub struct BackupConfig {
     /// Set while the hub has a standby in another cluster.
     #[prost(message, optional, boxed, tag = "175")]
     pub link: Option<Box<LinkConfig>>,
+    /// The archive whose fork has started this one. Since cluster version 6.
+    #[prost(string, tag = "5")]
+    pub parent: String,
 }
 
 impl BackupConfig {
@@ -208,15 +211,15 @@ impl State<'_> {
         let Some(mut row) = find_hub(&self.tx, hub)? else { return Ok(()) };
         let Some(old) = row.backup.take_if(|it| it.is_enabled()) else { return Ok(()) };
         let nonce = format!("{} {} {}", old.archive, self.at.seconds(), self.at.nanos()).into();
-        self.continue_backup(&mut row, old, nonce)
+        self.continue_backup(&mut row, old, nonce);
+        self.store(&row)
     }
 
     /// `old` is the configuration that was taken from `row`.
-    fn continue_backup(&mut self, row: &mut HubRow, old: BackupConfig, nonce: Bytes) -> Loaded<()> {
+    fn continue_backup(&mut self, row: &mut HubRow, old: BackupConfig, nonce: Bytes) {
         let command = SetBackup { hub: row.name.clone(), url: old.url, keep_days: old.keep_days, nonce };
         self.configure_backup(row, &command);
         row.backup.get_or_insert_default().link = old.link;
-        self.store(row)
     }
 
     fn configure_backup(&mut self, row: &mut HubRow, command: &SetBackup) {
@@ -232,13 +235,15 @@ impl State<'_> {
         let before = row.backup.take();
         let same_store = before.clone().filter(|before| before.url == command.url);
         let link = same_store.as_ref().and_then(|before| before.link.clone());
-        let archive = same_store.map_or_else(|| id(b"archive"), |before| before.archive);
+        let (archive, parent) =
+            same_store.map_or_else(|| (id(b"archive"), String::new()), |it| (it.archive, it.parent));
         row.backup = Some(BackupConfig {
             generation,
             url: command.url.clone(),
             archive,
             keep_days: command.keep_days,
             link,
+            parent,
         });
         self.remember_location(row, before.as_ref());
     }

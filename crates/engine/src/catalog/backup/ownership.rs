@@ -46,7 +46,9 @@ impl State<'_> {
         let Some(old) = row.backup.take_if(|it| it.is_enabled() && it.archive == command.archive) else {
             return Ok(Reply::Refused(Refusal::PlanOutdated));
         };
-        self.continue_backup(&mut row, old, command.nonce.clone())?;
+        self.continue_backup(&mut row, old, command.nonce.clone());
+        row.backup.get_or_insert_default().parent.clone_from(&command.archive);
+        self.store(&row)?;
         self.meta.backup_branches.extend(row.backup.map(|it| it.archive));
         Ok(Reply::Noted)
     }

@@ -90,7 +90,14 @@ impl Maintenance {
             Operation::Configure(config) if config.generation > self.config.generation => {
                 if (&config.url, &config.archive) != (&self.config.url, &self.config.archive) {
                     let upto = index.saturating_sub(1);
-                    self.progress = ArchiveProgress { version: index, upto, ..ArchiveProgress::default() };
+                    let mut next = ArchiveProgress { version: index, upto, ..ArchiveProgress::default() };
+                    // The shared archive may never get this copy's unarchived entries, so the new one starts with them.
+                    if self.is_contested() && config.parent == self.config.archive {
+                        (next.upto, next.skews) =
+                            (self.progress.upto, std::mem::take(&mut self.progress.skews));
+                        self.snapshot_wanted = index;
+                    }
+                    self.progress = next;
                 }
                 self.config = config.clone();
                 if !config.archive.is_empty() && config.archive == self.closed_archive {
@@ -175,7 +182,13 @@ mod tests {
 
     fn configure(generation: u64, archive: &str) -> Operation {
         let (url, archive) = ("file:///b".to_owned(), archive.to_owned());
-        Operation::Configure(BackupConfig { generation, url, archive, keep_days: 7, link: None })
+        Operation::Configure(BackupConfig {
+            generation,
+            url,
+            archive,
+            keep_days: 7,
+            ..BackupConfig::default()
+        })
     }
 
     #[test]
