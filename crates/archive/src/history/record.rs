@@ -135,6 +135,10 @@ pub struct Record {
     /// After a recovery: the last entry that each recovered partition kept. `parent` may show that it was committed.
     #[prost(btree_map = "uint32, message", tag = "18")]
     pub tails: BTreeMap<u32, Position>,
+    /// After a fork: the copy's last command, by partition. The archive starts with the entries from `cut` to there,
+    /// of which another copy may have the first ones too.
+    #[prost(uint64, repeated, tag = "19")]
+    pub last_commands: Vec<u64>,
 }
 
 impl Record {

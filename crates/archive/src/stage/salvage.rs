@@ -181,8 +181,8 @@ pub struct LogScan<'a> {
 impl<'a> LogScan<'a> {
     /// The entries after `after`, through `last`. 0 and [`LOG_END`] stand for the ends of the archive.
     ///
-    /// `earlier` are the archives that it [continues](is_continuation), newest first. They supply the state before its
-    /// first snapshot.
+    /// `earlier` are the archives that it [continues](is_continuation) or has forked from at `after`, newest first.
+    /// They supply the state before its first snapshot.
     pub async fn open(
         (archive, partition): (&'a Archive, u32),
         earlier: &[Archive],
@@ -207,8 +207,9 @@ impl<'a> LogScan<'a> {
             return Ok(scan);
         }
         if scan.snapshots.first().is_none_or(|it| *it > range.0) {
-            // The first entry carries the leader's digest, which checks that state.
-            match damage(Box::pin(scan.stage_from(earlier, range.0.max(first))).await)? {
+            // The first entry after a move carries the leader's digest, which checks that state.
+            let index = if after == 0 { first } else { after };
+            match damage(Box::pin(scan.stage_from(earlier, index)).await)? {
                 Ok(table) => scan.table = table,
                 Err(Error::Inconsistent(why)) => {
                     scan.gaps.push(format!("it does not continue the archive before the move: {why}"));
@@ -227,8 +228,9 @@ impl<'a> LogScan<'a> {
         let IntactEntries { archive, partition, meter, .. } = self.entries;
         let mut logs = vec![(archive, index)];
         for archive in earlier {
-            let (_, end) = extent(archive, partition).await?;
-            let Some(snapshot) = snapshots(archive, partition).await?.pop() else {
+            let end = extent(archive, partition).await?.1.min(index);
+            let Some(snapshot) = snapshots(archive, partition).await?.into_iter().rfind(|it| *it <= end)
+            else {
                 logs.push((archive, end));
                 continue;
             };

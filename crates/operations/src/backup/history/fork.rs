@@ -226,6 +226,14 @@ impl ObjectStores {
         let (_, hub) = self.node.current_hub(&view.name).await?;
         let statuses = hub.maintenance_of_all().await?;
         record.set_cause(Cause::Abandoned);
+        // A partition that has left the shared archive no longer knows how much of its log that holds.
+        let branch_point = |state: &Maintenance| match state.is_contested() {
+            true => CutPoint { snapshot: state.progress.snapshot, index: state.progress.upto },
+            false => CutPoint::default(),
+        };
+        (record.parent, record.cut_at) = (view.backup.forked_from.clone(), None);
+        (record.cut, record.last_commands) =
+            statuses.iter().map(|it| (branch_point(&it.state), it.last_command)).unzip();
         if !statuses.iter().all(|it| it.state.is_contested()) {
             return Ok(record);
         }
@@ -235,10 +243,8 @@ impl ObjectStores {
         let compared: Option<Vec<Comparison>> = try_join_all(comparisons).await?.into_iter().collect();
         let Some(compared) = compared else { return Ok(record) };
         let (shared, foreign) = (&compared[0].archive, Vec::from_iter(compared.iter().map(|it| it.foreign)));
-        (record.parent, record.cut, record.cut_at) = (shared.id.clone(), Vec::new(), None);
         for Comparison { status, foreign, .. } in &compared {
             let progress = &status.state.progress;
-            record.cut.push(CutPoint { snapshot: progress.snapshot, index: progress.upto });
             let upto = if progress.run == 0 { 0 } else { progress.upto };
             record
                 .positions

@@ -111,6 +111,39 @@ impl Ancestry {
         spans
     }
 
+    /// The founding record of an archive that a fork has started.
+    pub(super) fn fork(&self, archive: &str) -> Option<&Record> {
+        self.position(archive).map(|at| &self.0[at]).filter(|it| !it.last_commands.is_empty())
+    }
+
+    /// The archives that may hold the same entry as `archive`, because two copies of a cluster had it. It includes
+    /// `archive`.
+    pub(super) fn holders<'a>(
+        &'a self,
+        archive: &'a str,
+        (partition, index): (u32, u64),
+    ) -> BTreeSet<&'a str> {
+        let inherits = |it: &&Record| {
+            let last = it.last_commands.get(partition as usize);
+            last.is_some_and(|last| index <= *last && Bound::at(&it.cut).of(partition) < index)
+        };
+        let (mut holders, mut known) = (BTreeSet::from([archive]), 0);
+        while std::mem::replace(&mut known, holders.len()) < known {
+            for Record { archive, parent, .. } in self.0.iter().filter(inherits) {
+                if holders.contains(archive.as_str()) || holders.contains(parent.as_str()) {
+                    holders.extend([archive.as_str(), parent.as_str()]);
+                }
+            }
+        }
+        holders
+    }
+
+    /// Whether `kept` may have an entry of `archive` from another of its [holders](Self::holders).
+    pub(super) fn may_share(&self, kept: &[Span], archive: &str, entry: (u32, u64)) -> bool {
+        let mut others = self.holders(archive, entry).into_iter().filter(|it| *it != archive);
+        others.any(|it| entry.1 <= reach(kept, it).of(entry.0))
+    }
+
     /// All that `current` has and one of the `branches` lacks.
     ///
     /// A branch may hold a replay of any request that it lacks. One without a common ancestor adds nothing.
@@ -268,6 +301,22 @@ mod tests {
             let older = preceding(ancestry.since_branching("c", &[branch].into()), &recent);
             assert_eq!(ranges(&older, 0), expected);
         }
+    }
+
+    #[test]
+    fn copies_may_share_only_the_entries_that_a_fork_has_inherited() {
+        let fork = |archive, last| Record { last_commands: vec![last; 2], ..restored(archive, "a", 10) };
+        let (restores, forks) =
+            ([restored("x", "b", 30), restored("y", "a", 12)], [fork("b", 15), fork("c", 13)]);
+        let ancestry = Ancestry([&[restored("a", "", 0)][..], &forks, &restores].concat());
+        for (current, archive, expected) in
+            [("x", "a", 11..=15), ("x", "c", 11..=13), ("a", "b", 11..=15), ("y", "b", 11..=12)]
+        {
+            let kept = ancestry.leading_to(current);
+            let shared = (1..40).filter(|it| ancestry.may_share(&kept, archive, (1, *it)));
+            assert_eq!(Vec::from_iter(shared), Vec::from_iter(expected), "{current} and {archive}");
+        }
+        assert!(!ancestry.may_share(&ancestry.leading_to("y"), "a", (1, 13)));
     }
 
     #[test]

@@ -95,7 +95,7 @@ impl HubLog<'_> {
             coverage.through = Box::pin(cut(&archive, None)).await?.map_or(Timestamp::ZERO, |it| it.at);
             let caveats = Caveats::load(&archive).await?;
             coverage.caveats.push(caveats.clone());
-            let earlier = Box::pin(self.predecessors(&span.archive)).await?;
+            let (after, earlier) = Box::pin(self.start_of(span)).await?;
             let left = self.moves.arrivals.get(&span.archive);
             let follows_gap = left.is_some_and(|it| !sufficient.contains(&it)) && earlier.is_empty();
             let passes_until = until.is_some_and(|until| until <= coverage.through);
@@ -105,7 +105,7 @@ impl HubLog<'_> {
             let reader = SpanReader {
                 archive: archive.clone(),
                 earlier,
-                span: span.clone(),
+                span: Span { after, ..span.clone() },
                 restarts: caveats.restarts.clone(),
                 is_handed_over: self.is_handed_over(&span.archive),
                 until,

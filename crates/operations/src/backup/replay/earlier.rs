@@ -3,14 +3,16 @@
 
 use archive::show_time;
 use engine::catalog::{AdminOp, AuditEventView, Outcome};
-use engine::time::Timestamp;
 use procedures::OperationError;
 
+use super::ancestry::Ancestry;
 use super::scan::Found;
 use crate::backup::BackupService;
 
 /// Positions that an audit event names.
 const AUDITED_MAX: usize = 100;
+/// Release 0.1.0 gave requests other ids, so no hub takes a repeat of a replay without this note for a retry.
+const ID_NOTE: &str = "; ids by log time";
 
 /// The detail of the audit event for the pending commands, whose positions are relative to `archive`.
 pub(super) fn audit_detail(archive: &str, found: &[Found]) -> String {
@@ -18,7 +20,7 @@ pub(super) fn audit_detail(archive: &str, found: &[Found]) -> String {
         Vec::from_iter(found.iter().filter(|it| it.is_pending()).map(|it| it.listed.position.as_str()));
     let (named, others) = positions.split_at(positions.len().min(AUDITED_MAX));
     let last = others.last().map(|it| format!(" ... {it}")).unwrap_or_default();
-    format!("{} commands of archive {archive}: {}{last}", positions.len(), named.join(" "))
+    format!("{} commands of archive {archive}: {}{last}{ID_NOTE}", positions.len(), named.join(" "))
 }
 
 fn absolute<'a>(archive: &'a str, position: &'a str) -> (&'a str, &'a str) {
@@ -34,33 +36,35 @@ fn may_include(detail: &str, wanted: (&str, &str)) -> bool {
 }
 
 impl BackupService {
-    /// Refuses the pending commands that a replay before `remembered` may have submitted to `hub`.
+    /// Refuses the pending commands that an earlier replay may have submitted to `hub` under ids that it has forgotten.
     pub(super) async fn refuse_submitted(
         &self,
-        (hub, archive): (&str, &str),
-        remembered: Timestamp,
+        hub: &str,
+        ancestry: &Ancestry,
         found: &mut [Found],
     ) -> Result<(), OperationError> {
         if !found.iter().any(Found::is_pending) {
             return Ok(());
         }
-        let verb = AdminOp::ReplayBackup.rules().verb;
+        let (verb, remembered) = (AdminOp::ReplayBackup.rules().verb, self.keys_remembered_since());
         let visit = |event: &AuditEventView| {
             if event.verb == verb
                 && event.on == hub
                 && event.outcome == Outcome::Done
-                && event.at <= remembered
+                && (event.at <= remembered || !event.detail.contains(ID_NOTE))
             {
-                refuse_included(event, archive, found);
+                refuse_included(event, ancestry, found);
             }
         };
         self.stores.read_audit_log(0, visit).await
     }
 }
 
-fn refuse_included(replay: &AuditEventView, archive: &str, found: &mut [Found]) {
+fn refuse_included(replay: &AuditEventView, ancestry: &Ancestry, found: &mut [Found]) {
     for command in found.iter_mut().filter(|it| it.is_pending() && it.at < replay.at) {
-        if may_include(&replay.detail, absolute(archive, &command.listed.position)) {
+        let position = format!("{}.{}", command.entry.0, command.entry.1);
+        let holders = ancestry.holders(&command.archive, command.entry);
+        if holders.iter().any(|it| may_include(&replay.detail, (it, &position))) {
             command.refuse(&format!("the replay at {} may have applied it", show_time(replay.at)));
         }
     }

@@ -310,7 +310,7 @@ impl HubLog<'_> {
     }
 
     /// The [predecessors](Self::predecessor) of an archive, newest first, as far as one that has a restore point.
-    pub(super) async fn predecessors(&self, archive: &str) -> Result<Vec<Archive>, Error> {
+    async fn predecessors(&self, archive: &str) -> Result<Vec<Archive>, Error> {
         let mut found = Vec::<Archive>::new();
         while let Some(earlier) = self.predecessor(found.last().map_or(archive, |it| &it.id)).await {
             let is_restorable = cut(&earlier, None).await?.is_some();
@@ -320,6 +320,20 @@ impl HubLog<'_> {
             }
         }
         Ok(found)
+    }
+
+    /// Where to start reading a span, and the archives that supply the state there, newest first.
+    pub(super) async fn start_of(&self, span: &Span) -> Result<(Bound, Vec<Archive>), OperationError> {
+        let Some(fork) = self.ancestry.fork(&span.archive).filter(|_| span.after == Bound::START) else {
+            return Ok((span.after.clone(), self.predecessors(&span.archive).await?));
+        };
+        let mut earlier = Vec::new();
+        if fork.cut.iter().all(|it| it.index > 0)
+            && let Ok((parent, _)) = self.open(&fork.parent).await?
+        {
+            earlier = [vec![parent], self.predecessors(&fork.parent).await?].concat();
+        }
+        Ok((Bound::at(&fork.cut), earlier))
     }
 
     /// The archives after the first of a window, without what it or `kept` reaches.

@@ -1,7 +1,7 @@
 //! Resubmits archived client commands, typically those that a restore rolled back.
 //!
 //! All commands are collected before the first is sent. Each keeps its idempotency key, or gets one made from its
-//! archive position. The hub remembers keys only briefly, so its own archive shows which it has seen before.
+//! log position and time. The hub remembers keys only briefly, so its own archive shows which it has seen before.
 
 mod ancestry;
 mod coverage;
@@ -98,8 +98,7 @@ impl BackupService {
             if !options.again
                 && let Err(why) = Box::pin(self.mark_repeats(own, &target, &mut found, options)).await
             {
-                let names = (&*target.name, &*receipt.archive);
-                Box::pin(self.refuse_submitted(names, self.keys_remembered_since(), &mut found)).await?;
+                Box::pin(self.refuse_submitted(&target.name, &own.ancestry, &mut found)).await?;
                 receipt.warnings.push(format!("{UNSEEN_REPEATS}: {why}"));
             }
             if !options.allow_newer_targets {

@@ -31,8 +31,31 @@ impl BackupService {
         found: &mut [Found],
         options: &ReplayRequest,
     ) -> Result<(), OperationError> {
-        refuse_uncertain(&own.uncertain, &own.ancestry.leading_to(&own.current), found);
+        let kept = own.ancestry.leading_to(&own.current);
+        refuse_uncertain(&own.uncertain, &kept, found);
         let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(()) };
+        let search = Box::pin(self.search_backup((own, target), since, found, options)).await;
+        if !matches!(search, Ok((None, _))) {
+            for command in pending(found) {
+                if own.ancestry.may_share(&kept, &command.archive, command.entry) {
+                    command.refuse("both copies of the cluster may have had it");
+                }
+            }
+        }
+        let (gap, began) = search?;
+        let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
+        let gap = gap.or(late).filter(|_| since <= self.keys_remembered_since());
+        gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it)))
+    }
+
+    /// Returns a part of the hub's log that the store lacks, and when its backup began if that was after `since`.
+    async fn search_backup(
+        &self,
+        (own, target): (&HubLog<'_>, &HubView),
+        since: Timestamp,
+        found: &mut [Found],
+        options: &ReplayRequest,
+    ) -> Result<(Option<String>, Option<Timestamp>), OperationError> {
         self.stores.archive_of(target)?;
         let (recent, began) = own.kept_since(since).await?;
         let mut gap = Box::pin(self.mark_seen(own, &recent, pending(found), options)).await?;
@@ -47,9 +70,7 @@ impl BackupService {
             let spans = preceding(own.kept_since(first.at.minus(KEY_LIFETIME)).await?.0, &recent);
             gap = Box::pin(self.mark_seen(own, &spans, unverified, options)).await?.or(gap);
         }
-        let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
-        let gap = gap.or(late).filter(|_| since <= self.keys_remembered_since());
-        gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it)))
+        Ok((gap, began))
     }
 
     /// Settles those of the `commands` that `spans` hold. Returns a part of the spans that the store lacks.
@@ -60,19 +81,20 @@ impl BackupService {
         commands: Vec<&mut Found>,
         options: &ReplayRequest,
     ) -> Result<Option<String>, OperationError> {
-        let keys = commands.iter().map(|it| (it.key, None)).collect();
+        let keys = commands.iter().flat_map(|it| it.keys).map(|key| (key, None)).collect();
         let (Tally { keys, attempts, .. }, mut coverage) =
             own.read(spans, None, Tally { keys, ..Tally::default() }).await?;
         let remembered = self.keys_remembered_since();
         for command in commands {
-            command.listed.outcome = match keys.get(&command.key).copied().flatten() {
+            let attempt = command.keys.iter().filter_map(|it| attempts.get(it)).min();
+            command.listed.outcome = match command.keys.iter().filter_map(|it| *keys.get(it)?).min() {
                 // The hub would repeat its first answer.
                 Some(at) if at > remembered && !options.dry_run => ReplayOutcome::Applied,
                 Some(_) => ReplayOutcome::Present,
                 None => ReplayOutcome::Pending,
             };
             // A recent attempt needs no decision, because the hub would repeat its answer.
-            if command.is_pending() && attempts.get(&command.key).is_some_and(|at| *at <= remembered) {
+            if command.is_pending() && attempt.is_some_and(|at| *at <= remembered) {
                 command.refuse("no snapshot shows whether the hub accepted an earlier attempt");
             }
         }
@@ -117,7 +139,7 @@ mod tests {
         };
         let (archive, id) = (archive.to_owned(), InstanceId::parse("order").unwrap());
         let (at, original) = (Timestamp::ZERO, Outcome::Applied);
-        Found { archive, entry, at, id, key: [0; 32], original, spooled: (0, 0), listed }
+        Found { archive, entry, at, id, keys: [[0; 32]; 3], original, spooled: (0, 0), listed }
     }
 
     #[test]

@@ -41,8 +41,19 @@ fn key_of(command: &mut Command) -> Option<Key> {
 }
 
 /// The id with which a replay sends a request that has no key of its own.
-fn replay_id(archive: &str, position: &str) -> RequestId {
-    RequestId { source: format!("replay:{archive}:{position}"), counter: 0 }
+///
+/// It names no archive, because after a fork several can hold the same entry.
+fn replay_id(at: Timestamp, position: &str) -> RequestId {
+    RequestId { source: format!("replay:{position}@{}", archive::show_time(at)), counter: 0 }
+}
+
+/// The keys that replays give a request. Release 0.1.0 named the archive.
+fn replay_keys(mut command: Command, archive: &str, at: Timestamp, position: &str) -> [Option<Key>; 2] {
+    let former = RequestId { source: format!("replay:{archive}:{position}"), counter: 0 };
+    [replay_id(at, position), former].map(|id| {
+        *command.request_mut()? = Some(id);
+        key_of(&mut command)
+    })
 }
 
 /// A selected command.
@@ -52,7 +63,8 @@ pub(super) struct Found {
     pub(super) entry: (u32, u64),
     pub(super) at: Timestamp,
     pub(super) id: InstanceId,
-    pub(super) key: Key,
+    /// The keys under which a hub may have it.
+    pub(super) keys: [Key; 3],
     /// What it did in that archive.
     pub(super) original: Outcome,
     /// Where the spool has it, with its large values in place.
@@ -160,8 +172,10 @@ impl Scan {
             (Some(command), _) => command,
         };
         let Some(request) = client_request((partition, index), at, &command) else { return Ok(()) };
-        let own_id = replay_id(archive, &request.position);
+        let own_id = replay_id(at, &request.position);
         let (key, is_repeat) = self.assign_key(&mut command, own_id, archive, original);
+        let [own, former] = replay_keys(command.clone(), archive, at, &request.position);
+        let keys = [key, own.unwrap_or(key), former.unwrap_or(key)];
         let log = if archive == self.receipt.archive {
             partition.to_string()
         } else {
@@ -205,7 +219,7 @@ impl Scan {
             entry: (partition, index),
             at,
             id,
-            key,
+            keys,
             original,
             spooled,
             listed,
@@ -230,8 +244,8 @@ impl Scan {
             *request = Some(own_id);
         }
         let key = key_of(command).unwrap_or_default();
-        self.seen.insert(key, archive.to_owned());
-        (key, earlier.is_some() && !is_reused)
+        let is_shared = self.seen.insert(key, archive.to_owned()).is_some_and(|it| it != archive);
+        (key, is_shared || (earlier.is_some() && !is_reused))
     }
 
     fn value(&mut self, reference: Reference, table: Option<&mut StagedTable>) -> Result<Vec<Bytes>, Error> {
@@ -314,8 +328,9 @@ impl Visitor for Tally {
                 if let (Some(request), Some(id)) =
                     (request.filter(|_| !self.keys.is_empty()), command.request_mut())
                 {
-                    *id = Some(replay_id(logged.archive, &request.position));
-                    self.note(&mut command, outcome, Timestamp::ZERO);
+                    *id = Some(replay_id(at, &request.position));
+                    // It is the very same entry, so its outcome does not matter.
+                    self.note(&mut command, Outcome::Applied, Timestamp::ZERO);
                 }
             }
             Ok(())

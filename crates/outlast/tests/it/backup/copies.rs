@@ -76,6 +76,68 @@ fn an_old_disk_freezes_all_its_hubs_and_can_take_over_with_its_own_data() {
     wait_for_problem(&old, &json!("OL-6016"));
 }
 
+/// An old disk that has lost its fork, and its remedies. Both copies have `shared`, which only the original has uploaded
+/// to their archive. The original also has `original`, and the copy `copied`.
+fn fork_with_shared_request(bucket: &Bucket, scratch: &Scratch) -> (Server, Server, Vec<String>) {
+    let server = start_on(bucket, scratch, "data", &[]);
+    back_up(&server, 1, "s3://bucket");
+    bucket.deny("data", &["put "]);
+    start(&server, "orders", "shared");
+    copy(&server, scratch, "old");
+    bucket.deny("data", &[]);
+    start(&server, "orders", "original");
+    create(&server, "orders");
+    bucket.deny("old", &[""]);
+    let old = start_on(bucket, scratch, "old", &[]);
+    start(&old, "orders", "copied");
+    bucket.deny("old", &[]);
+    let remedies = wait_for_loss(&old, "orders");
+    old.poll_json(&words("backup status orders"), |it| it["hubs"][0]["rpo_ms"] == 0);
+    (server, old, remedies)
+}
+
+fn outcomes(receipt: &Value) -> Vec<String> {
+    let commands = receipt["commands"].as_array().expect("a list").iter();
+    commands.map(|it| format!("{} {}", it["id"], it["outcome"]).replace('"', "")).collect()
+}
+
+#[test]
+fn a_replay_onto_the_frozen_copys_data_skips_what_both_copies_had() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let (server, old, remedies) = fork_with_shared_request(&bucket, &scratch);
+    let branch = own_archive(&old);
+    run(&old, &remedies[1]);
+    run(&old, "hub thaw orders --yes --force");
+    wait_for_problem(&server, &json!("OL-6016"));
+    create(&server, "orders");
+    let plan = "backup replay orders --dry-run --attest-latest-disk";
+    assert_eq!(outcomes(&run(&old, plan)), ["shared present", "original pending"]);
+    let receipt = run(&old, "backup replay orders --yes --attest-latest-disk");
+    assert_eq!(outcomes(&receipt), ["shared present", "original applied"]);
+    assert_eq!(instances(&old, "orders"), ["copied", "first", "original", "shared"]);
+
+    bucket
+        .keys()
+        .iter()
+        .filter(|it| it.contains(&branch) && it.contains("/log/"))
+        .for_each(|it| bucket.lose(it));
+    assert_eq!(outcomes(&run(&old, plan)), ["shared refused", "original present"]);
+}
+
+#[test]
+fn the_running_copy_can_replay_what_only_the_frozen_one_accepted() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let (server, old, _) = fork_with_shared_request(&bucket, &scratch);
+    let replay = format!("backup replay orders --archive {} --yes --attest-latest-disk", own_archive(&old));
+    old.kill();
+    for _ in 0..2 {
+        let receipt = run(&server, &replay);
+        assert_eq!(outcomes(&receipt), ["shared present", "copied applied"]);
+        assert_eq!(receipt["complete"], true);
+    }
+    assert_eq!(instances(&server, "orders"), ["copied", "first", "original", "shared"]);
+}
+
 #[test]
 fn the_warning_of_a_reused_name_follows_the_owner_to_its_own_location() {
     let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
