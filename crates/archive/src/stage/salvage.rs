@@ -212,7 +212,7 @@ impl<'a> LogScan<'a> {
             match damage(Box::pin(scan.stage_from(earlier, index)).await)? {
                 Ok(table) => scan.table = table,
                 Err(Error::Inconsistent(why)) => {
-                    scan.gaps.push(format!("it does not continue the archive before the move: {why}"));
+                    scan.gaps.push(format!("it does not continue its earlier archive: {why}"));
                 }
                 Err(_) => {}
             }

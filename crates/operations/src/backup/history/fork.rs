@@ -231,7 +231,7 @@ impl ObjectStores {
             true => CutPoint { snapshot: state.progress.snapshot, index: state.progress.upto },
             false => CutPoint::default(),
         };
-        (record.parent, record.cut_at) = (view.backup.forked_from.clone(), None);
+        (record.parent, record.cut_at) = (view.backup.parent.clone(), None);
         (record.cut, record.last_commands) =
             statuses.iter().map(|it| (branch_point(&it.state), it.last_command)).unzip();
         if !statuses.iter().all(|it| it.state.is_contested()) {

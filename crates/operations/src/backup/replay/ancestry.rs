@@ -26,7 +26,7 @@ impl Bound {
         self.indexes.get(&partition).copied().unwrap_or(self.others)
     }
 
-    fn merge(&self, other: &Self, pick: fn(u64, u64) -> u64) -> Self {
+    pub(super) fn merge(&self, other: &Self, pick: fn(u64, u64) -> u64) -> Self {
         let partitions = self.indexes.keys().chain(other.indexes.keys());
         let indexes = partitions.map(|it| (*it, pick(self.of(*it), other.of(*it)))).collect();
         Self { indexes, others: pick(self.others, other.others) }
@@ -114,6 +114,13 @@ impl Ancestry {
     /// The founding record of an archive that a fork has started.
     pub(super) fn fork(&self, archive: &str) -> Option<&Record> {
         self.position(archive).map(|at| &self.0[at]).filter(|it| !it.last_commands.is_empty())
+    }
+
+    /// What precedes an archive that a fork has started in its parent, without what `covered` reaches.
+    pub(super) fn before_fork(&self, archive: &str, covered: &[Span]) -> Option<Span> {
+        let Record { parent, cut, .. } = self.fork(archive)?;
+        let span = Span { through: Bound::at(cut), ..Span::rest(parent, reach(covered, parent)) };
+        Some(span).filter(|it| (0..).zip(cut).any(|(partition, end)| it.after.of(partition) < end.index))
     }
 
     /// The archives that may hold the same entry as `archive`, because two copies of a cluster had it. It includes

@@ -6,21 +6,23 @@ use engine::catalog::{AdminOp, AuditEventView, Outcome};
 use procedures::OperationError;
 
 use super::ancestry::Ancestry;
+use super::keys::IdFormat;
 use super::scan::Found;
 use crate::backup::BackupService;
 
 /// Positions that an audit event names.
 const AUDITED_MAX: usize = 100;
-/// Release 0.1.0 gave requests other ids, so no hub takes a repeat of a replay without this note for a retry.
+/// Marks a replay with [`IdFormat::Time`].
 const ID_NOTE: &str = "; ids by log time";
 
 /// The detail of the audit event for the pending commands, whose positions are relative to `archive`.
-pub(super) fn audit_detail(archive: &str, found: &[Found]) -> String {
+pub(super) fn audit_detail(archive: &str, found: &[Found], format: IdFormat) -> String {
     let positions =
         Vec::from_iter(found.iter().filter(|it| it.is_pending()).map(|it| it.listed.position.as_str()));
     let (named, others) = positions.split_at(positions.len().min(AUDITED_MAX));
     let last = others.last().map(|it| format!(" ... {it}")).unwrap_or_default();
-    format!("{} commands of archive {archive}: {}{last}{ID_NOTE}", positions.len(), named.join(" "))
+    let note = if format == IdFormat::Time { ID_NOTE } else { "" };
+    format!("{} commands of archive {archive}: {}{last}{note}", positions.len(), named.join(" "))
 }
 
 fn absolute<'a>(archive: &'a str, position: &'a str) -> (&'a str, &'a str) {
@@ -36,7 +38,8 @@ fn may_include(detail: &str, wanted: (&str, &str)) -> bool {
 }
 
 impl BackupService {
-    /// Refuses the pending commands that an earlier replay may have submitted to `hub` under ids that it has forgotten.
+    /// Refuses the pending commands that an earlier replay may have submitted to `hub` under other ids, or under
+    /// ids that it has forgotten.
     pub(super) async fn refuse_submitted(
         &self,
         hub: &str,
@@ -47,11 +50,12 @@ impl BackupService {
             return Ok(());
         }
         let (verb, remembered) = (AdminOp::ReplayBackup.rules().verb, self.keys_remembered_since());
+        let is_by_time = self.id_format() == IdFormat::Time;
         let visit = |event: &AuditEventView| {
             if event.verb == verb
                 && event.on == hub
                 && event.outcome == Outcome::Done
-                && (event.at <= remembered || !event.detail.contains(ID_NOTE))
+                && (event.at <= remembered || event.detail.contains(ID_NOTE) != is_by_time)
             {
                 refuse_included(event, ancestry, found);
             }

@@ -324,22 +324,29 @@ impl HubLog<'_> {
 
     /// Where to start reading a span, and the archives that supply the state there, newest first.
     pub(super) async fn start_of(&self, span: &Span) -> Result<(Bound, Vec<Archive>), OperationError> {
-        let Some(fork) = self.ancestry.fork(&span.archive).filter(|_| span.after == Bound::START) else {
+        let Some(fork) = self.ancestry.fork(&span.archive) else {
             return Ok((span.after.clone(), self.predecessors(&span.archive).await?));
         };
-        let mut earlier = Vec::new();
-        if fork.cut.iter().all(|it| it.index > 0)
+        let (start, mut earlier) = (span.after.merge(&Bound::at(&fork.cut), u64::max), Vec::new());
+        if start == Bound::at(&fork.cut)
+            && fork.cut.iter().all(|it| it.index > 0)
             && let Ok((parent, _)) = self.open(&fork.parent).await?
         {
             earlier = [vec![parent], self.predecessors(&fork.parent).await?].concat();
         }
-        Ok((Bound::at(&fork.cut), earlier))
+        Ok((start, earlier))
     }
 
     /// The archives after the first of a window, without what it or `kept` reaches.
     pub(super) fn later_than(&self, window: &[Span], kept: &[Span]) -> Vec<Span> {
         let mut later = self.ancestry.beyond(&window[0].archive, &[window, kept].concat());
         later.retain(|it| !(self.is_current_apart && it.archive == self.current));
+        // A copy that has lost a fork may have been a test.
+        let own = self.ancestry.leading_to(&self.current);
+        later.retain(|it| {
+            self.ancestry.fork(&it.archive).is_none_or(|it| it.cause() != Cause::Abandoned)
+                || own.iter().any(|own| own.archive == it.archive)
+        });
         later.retain(|it| self.ancestry.is_relation_known(&it.archive, &self.current));
         later
     }

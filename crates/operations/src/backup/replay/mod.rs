@@ -6,6 +6,7 @@
 mod ancestry;
 mod coverage;
 mod earlier;
+mod keys;
 mod log;
 mod moves;
 mod repeats;
@@ -33,6 +34,7 @@ use self::ancestry::{Bound, Span, reach};
 use self::coverage::{Coverage, Restarted};
 pub(super) use self::coverage::{Logged, Visitor};
 use self::earlier::audit_detail;
+use self::keys::IdFormat;
 use self::log::HubLog;
 pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
@@ -80,11 +82,12 @@ impl BackupService {
                 own.uncertain.extend(log.uncertain.iter().cloned());
             }
             let own = other.as_ref().unwrap_or(&log);
-            let kept = own.ancestry.leading_to(&own.current);
+            let (kept, format) = (own.ancestry.leading_to(&own.current), self.id_format());
             if selector.at.is_some() && selector.archive.is_none() {
                 window.extend(log.later_than(&window, if options.again { &[] } else { &kept }));
             }
-            let (scan, coverage) = Box::pin(self.collect(&request, &log, &mut window, &kept)).await?;
+            let (scan, coverage) =
+                Box::pin(self.collect((&request, format), &log, &mut window, &kept)).await?;
             let Scan { mut found, mut spool, mut receipt, starts, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
             let through = request.until.map_or(coverage.through, |until| until.min(coverage.through));
@@ -117,7 +120,7 @@ impl BackupService {
             receipt.unknown.extend(unverified(&found));
             if !options.dry_run {
                 let attested = if options.attest_latest_disk { "; latest disk attested" } else { "" };
-                let detail = audit_detail(&receipt.archive, &found) + attested;
+                let detail = audit_detail(&receipt.archive, &found, format) + attested;
                 let event = audit_event(AdminOp::ReplayBackup, &target.name, &detail);
                 self.node.catalog().record_audit_event(by, event).await?;
                 let work = async move || {
@@ -173,7 +176,14 @@ impl BackupService {
                     "an earlier release did not record how much of archive {archive} the hub contains; add --since"
                 )));
             }
-            vec![Span::rest(archive, reach(&kept, archive))]
+            // The copy that continued after a fork lacks what the other one has uploaded to their archive.
+            let is_of_winner = |it: &Span| {
+                kept.iter()
+                    .filter_map(|it| log.ancestry.fork(&it.archive))
+                    .any(|fork| fork.parent == it.archive)
+            };
+            let uploaded = log.ancestry.before_fork(archive, &kept).filter(is_of_winner);
+            uploaded.into_iter().chain([Span::rest(archive, reach(&kept, archive))]).collect()
         } else {
             log.rolled_back(&[]).ok_or_else(|| {
                 OperationError::RestoreRefused(format!(
@@ -187,15 +197,20 @@ impl BackupService {
     /// Reads the window. The default one grows past each restore that turns out never to have been thawed.
     async fn collect(
         &self,
-        request: &Replay,
+        (request, format): (&Replay, IdFormat),
         log: &HubLog<'_>,
         window: &mut Vec<Span>,
         kept: &[Span],
     ) -> Result<(Scan, Coverage), OperationError> {
         let mut unused = Vec::new();
         loop {
-            let scan =
-                Scan::new(request.clone(), &window[0].archive, kept.to_vec(), Spool::new(self.scratch()))?;
+            let scan = Scan::new(
+                request.clone(),
+                &window[0].archive,
+                kept.to_vec(),
+                Spool::new(self.scratch()),
+                format,
+            )?;
             let (mut spans, mut skipped) = (Vec::new(), Vec::new());
             let avoids_repeats = !request.options.again && request.options.into.is_none();
             for span in &*window {
@@ -312,6 +327,7 @@ async fn left_out(
     if let Some(archive) = &request.selector.archive {
         let moved = Vec::from_iter(std::iter::successors(log.successor(archive), |it| log.successor(it)));
         spans.retain(|it| moved.contains(&&it.archive));
+        spans.extend(log.ancestry.before_fork(archive, &covered));
     }
     for span in spans {
         let (tally, coverage) = log.read(std::slice::from_ref(&span), None, Tally::default()).await?;

@@ -11,6 +11,7 @@ use engine::time::Timestamp;
 use procedures::OperationError;
 
 use super::ancestry::{Span, preceding};
+use super::keys::IdFormat;
 use super::log::{HubLog, Uncertain};
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
@@ -21,6 +22,10 @@ impl BackupService {
     /// A hub may have forgotten the idempotency keys that it saw before this time.
     pub(super) fn keys_remembered_since(&self) -> Timestamp {
         self.now().minus(KEY_LIFETIME)
+    }
+
+    pub(super) fn id_format(&self) -> IdFormat {
+        IdFormat::of_cluster_version(self.node.gateway().agreed().cluster_version())
     }
 
     /// Settles the commands that the receiving hub has applied under their keys. Fails if it may have missed some.
@@ -81,20 +86,21 @@ impl BackupService {
         commands: Vec<&mut Found>,
         options: &ReplayRequest,
     ) -> Result<Option<String>, OperationError> {
-        let keys = commands.iter().flat_map(|it| it.keys).map(|key| (key, None)).collect();
+        let keys = commands.iter().flat_map(|it| it.keys.all()).map(|key| (key, None)).collect();
         let (Tally { keys, attempts, .. }, mut coverage) =
             own.read(spans, None, Tally { keys, ..Tally::default() }).await?;
         let remembered = self.keys_remembered_since();
         for command in commands {
-            let attempt = command.keys.iter().filter_map(|it| attempts.get(it)).min();
-            command.listed.outcome = match command.keys.iter().filter_map(|it| *keys.get(it)?).min() {
+            command.listed.outcome = match command.keys.all().filter_map(|it| *keys.get(&it)?).min() {
                 // The hub would repeat its first answer.
                 Some(at) if at > remembered && !options.dry_run => ReplayOutcome::Applied,
                 Some(_) => ReplayOutcome::Present,
                 None => ReplayOutcome::Pending,
             };
-            // A recent attempt needs no decision, because the hub would repeat its answer.
-            if command.is_pending() && attempt.is_some_and(|at| *at <= remembered) {
+            // A recent attempt with the same key needs no decision, because the hub would repeat its answer.
+            let is_open =
+                |key| attempts.get(&key).is_some_and(|at| *at <= remembered || key != command.keys.sent);
+            if command.is_pending() && command.keys.all().any(is_open) {
                 command.refuse("no snapshot shows whether the hub accepted an earlier attempt");
             }
         }
@@ -125,6 +131,7 @@ mod tests {
     use engine::id::InstanceId;
 
     use super::super::ancestry::Bound;
+    use super::super::keys::Keys;
     use super::*;
 
     fn start_at(archive: &str, entry: (u32, u64)) -> Found {
@@ -139,7 +146,7 @@ mod tests {
         };
         let (archive, id) = (archive.to_owned(), InstanceId::parse("order").unwrap());
         let (at, original) = (Timestamp::ZERO, Outcome::Applied);
-        Found { archive, entry, at, id, keys: [[0; 32]; 3], original, spooled: (0, 0), listed }
+        Found { archive, entry, at, id, keys: Keys::default(), original, spooled: (0, 0), listed }
     }
 
     #[test]

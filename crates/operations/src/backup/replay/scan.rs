@@ -12,7 +12,7 @@ use archive::stage::StagedTable;
 use archive::stage::salvage::{LogScan, Outcome};
 use bytes::Bytes;
 use engine::id::InstanceId;
-use engine::partition::command::{Command, DeleteEntity, Purge, RequestId};
+use engine::partition::command::{Command, DeleteEntity, Purge};
 use engine::partition::view;
 use engine::payload::{self, Reference};
 use engine::time::Timestamp;
@@ -21,6 +21,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::ancestry::Span;
+use super::keys::{IdAssigner, IdFormat, Key, Keys, Source, key_of};
 use super::requests::{client_request, describe, instance_or_entity};
 use super::submit::Spool;
 use super::targets::Starts;
@@ -30,32 +31,6 @@ use super::{Logged, Replay, Visitor};
 /// Positions that one message names.
 const NAMED_MAX: usize = 20;
 
-/// A hash of a request's id and content. Retries and replays of one request share it.
-pub(super) type Key = [u8; 32];
-
-fn key_of(command: &mut Command) -> Option<Key> {
-    // Each partition deduplicates on its own, so requests for different instances may share an id.
-    let content = format!("{:?} {:?}", command.fingerprint(), describe(command).map(|it| it.1));
-    let RequestId { source, counter } = command.request_mut()?.as_ref()?;
-    Some(blake3::hash(format!("{counter} {content} {source}").as_bytes()).into())
-}
-
-/// The id with which a replay sends a request that has no key of its own.
-///
-/// It names no archive, because after a fork several can hold the same entry.
-fn replay_id(at: Timestamp, position: &str) -> RequestId {
-    RequestId { source: format!("replay:{position}@{}", archive::show_time(at)), counter: 0 }
-}
-
-/// The keys that replays give a request. Release 0.1.0 named the archive.
-fn replay_keys(mut command: Command, archive: &str, at: Timestamp, position: &str) -> [Option<Key>; 2] {
-    let former = RequestId { source: format!("replay:{archive}:{position}"), counter: 0 };
-    [replay_id(at, position), former].map(|id| {
-        *command.request_mut()? = Some(id);
-        key_of(&mut command)
-    })
-}
-
 /// A selected command.
 pub(super) struct Found {
     pub(super) archive: String,
@@ -63,8 +38,7 @@ pub(super) struct Found {
     pub(super) entry: (u32, u64),
     pub(super) at: Timestamp,
     pub(super) id: InstanceId,
-    /// The keys under which a hub may have it.
-    pub(super) keys: [Key; 3],
+    pub(super) keys: Keys,
     /// What it did in that archive.
     pub(super) original: Outcome,
     /// Where the spool has it, with its large values in place.
@@ -106,8 +80,7 @@ pub(super) struct Scan {
     positions: BTreeSet<(String, u64, u64)>,
     /// What the receiving hub descends from.
     kept: Vec<Span>,
-    /// The keys so far, each with its archive.
-    seen: BTreeMap<Key, String>,
+    ids: IdAssigner,
     /// The instances that the replay would start.
     started: BTreeSet<String>,
     pub(super) starts: Starts,
@@ -129,6 +102,7 @@ impl Scan {
         archive: &str,
         kept: Vec<Span>,
         spool: Spool,
+        format: IdFormat,
     ) -> Result<Self, OperationError> {
         let parse = |text: &String| {
             let why = || format!("{text:?} is not a log position such as 3.1207");
@@ -137,10 +111,10 @@ impl Scan {
         let positions = request.options.positions.iter().map(parse).collect::<Result<_, _>>()?;
         let receipt = ReplayReceipt { archive: archive.to_owned(), ..ReplayReceipt::default() };
         Ok(Self {
+            ids: IdAssigner::new(format, request.options.again),
             request,
             positions,
             kept,
-            seen: BTreeMap::new(),
             started: BTreeSet::new(),
             starts: Starts::default(),
             values: LoggedValues::default(),
@@ -172,10 +146,8 @@ impl Scan {
             (Some(command), _) => command,
         };
         let Some(request) = client_request((partition, index), at, &command) else { return Ok(()) };
-        let own_id = replay_id(at, &request.position);
-        let (key, is_repeat) = self.assign_key(&mut command, own_id, archive, original);
-        let [own, former] = replay_keys(command.clone(), archive, at, &request.position);
-        let keys = [key, own.unwrap_or(key), former.unwrap_or(key)];
+        let source = Source { archive, position: &request.position, at };
+        let (keys, is_repeat) = self.ids.assign(&mut command, source, original);
         let log = if archive == self.receipt.archive {
             partition.to_string()
         } else {
@@ -225,27 +197,6 @@ impl Scan {
             listed,
         });
         Ok(())
-    }
-
-    /// Sets the id with which a command is sent. Also returns whether it repeats an earlier command of the window.
-    fn assign_key(
-        &mut self,
-        command: &mut Command,
-        own_id: RequestId,
-        archive: &str,
-        original: Outcome,
-    ) -> (Key, bool) {
-        let earlier = key_of(command).and_then(|key| self.seen.insert(key, archive.to_owned()));
-        // A hub applies a key again once it has forgotten it. The receiver would take that for a retry.
-        let is_reused = original == Outcome::Applied && earlier.as_deref() == Some(archive);
-        if let Some(request) = command.request_mut()
-            && (is_reused || self.request.options.again || request.as_ref().is_none_or(|it| it.counter > 0))
-        {
-            *request = Some(own_id);
-        }
-        let key = key_of(command).unwrap_or_default();
-        let is_shared = self.seen.insert(key, archive.to_owned()).is_some_and(|it| it != archive);
-        (key, is_shared || (earlier.is_some() && !is_reused))
     }
 
     fn value(&mut self, reference: Reference, table: Option<&mut StagedTable>) -> Result<Vec<Bytes>, Error> {
@@ -301,8 +252,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    fn note(&mut self, command: &mut Command, outcome: Outcome, at: Timestamp) {
-        let Some(key) = key_of(command) else { return };
+    fn note(&mut self, key: Key, outcome: Outcome, at: Timestamp) {
         match self.keys.get_mut(&key) {
             Some(_) if outcome == Outcome::Unknown => {
                 self.attempts.entry(key).or_insert(at);
@@ -324,13 +274,15 @@ impl Visitor for Tally {
             if let Some(mut command) = logged.entry.command.filter(|_| outcome != Outcome::NoEffect) {
                 let request = client_request((logged.partition, logged.id.index), at, &command);
                 self.requests += u64::from(request.is_some());
-                self.note(&mut command, outcome, at);
-                if let (Some(request), Some(id)) =
-                    (request.filter(|_| !self.keys.is_empty()), command.request_mut())
-                {
-                    *id = Some(replay_id(at, &request.position));
+                if let Some(key) = key_of(&mut command) {
+                    self.note(key, outcome, at);
+                }
+                if let Some(request) = request.filter(|_| !self.keys.is_empty()) {
+                    let source = Source { archive: logged.archive, position: &request.position, at };
                     // It is the very same entry, so its outcome does not matter.
-                    self.note(&mut command, Outcome::Applied, Timestamp::ZERO);
+                    for key in source.replay_keys(&command) {
+                        self.note(key, Outcome::Applied, Timestamp::ZERO);
+                    }
                 }
             }
             Ok(())

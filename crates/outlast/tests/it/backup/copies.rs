@@ -76,11 +76,11 @@ fn an_old_disk_freezes_all_its_hubs_and_can_take_over_with_its_own_data() {
     wait_for_problem(&old, &json!("OL-6016"));
 }
 
-/// An old disk that has lost its fork, and its remedies. Both copies have `shared`, which only the original has uploaded
-/// to their archive. The original also has `original`, and the copy `copied`.
-fn fork_with_shared_request(bucket: &Bucket, scratch: &Scratch) -> (Server, Server, Vec<String>) {
+/// A node, its old disk that has lost the fork, and their first restore point. Both have `shared`, which only the
+/// original has uploaded to their archive. The original also has `original`, and the copy `copied`.
+fn fork_with_shared_request(bucket: &Bucket, scratch: &Scratch) -> (Server, Server, String) {
     let server = start_on(bucket, scratch, "data", &[]);
-    back_up(&server, 1, "s3://bucket");
+    let first = back_up(&server, 1, "s3://bucket");
     bucket.deny("data", &["put "]);
     start(&server, "orders", "shared");
     copy(&server, scratch, "old");
@@ -91,9 +91,9 @@ fn fork_with_shared_request(bucket: &Bucket, scratch: &Scratch) -> (Server, Serv
     let old = start_on(bucket, scratch, "old", &[]);
     start(&old, "orders", "copied");
     bucket.deny("old", &[]);
-    let remedies = wait_for_loss(&old, "orders");
+    wait_for_loss(&old, "orders");
     old.poll_json(&words("backup status orders"), |it| it["hubs"][0]["rpo_ms"] == 0);
-    (server, old, remedies)
+    (server, old, first)
 }
 
 fn outcomes(receipt: &Value) -> Vec<String> {
@@ -104,9 +104,9 @@ fn outcomes(receipt: &Value) -> Vec<String> {
 #[test]
 fn a_replay_onto_the_frozen_copys_data_skips_what_both_copies_had() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
-    let (server, old, remedies) = fork_with_shared_request(&bucket, &scratch);
+    let (server, old, _) = fork_with_shared_request(&bucket, &scratch);
     let branch = own_archive(&old);
-    run(&old, &remedies[1]);
+    run(&old, &wait_for_loss(&old, "orders")[1]);
     run(&old, "hub thaw orders --yes --force");
     wait_for_problem(&server, &json!("OL-6016"));
     create(&server, "orders");
@@ -127,9 +127,13 @@ fn a_replay_onto_the_frozen_copys_data_skips_what_both_copies_had() {
 #[test]
 fn the_running_copy_can_replay_what_only_the_frozen_one_accepted() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
-    let (server, old, _) = fork_with_shared_request(&bucket, &scratch);
-    let replay = format!("backup replay orders --archive {} --yes --attest-latest-disk", own_archive(&old));
+    let (server, old, first) = fork_with_shared_request(&bucket, &scratch);
+    let branch = own_archive(&old);
+    let replay = format!("backup replay orders --archive {branch} --yes --attest-latest-disk");
     old.kill();
+    let window = run(&server, &format!("backup replay orders --since {first} --dry-run"));
+    assert_eq!(outcomes(&window), ["shared present", "original present"]);
+    assert_eq!(field(&window["left_out"], "archive"), [branch]);
     for _ in 0..2 {
         let receipt = run(&server, &replay);
         assert_eq!(outcomes(&receipt), ["shared present", "copied applied"]);
@@ -192,6 +196,8 @@ fn one_copy_continues_if_each_was_first_in_a_partition() {
         &format!("hub restore orders --archive {} --as kept --no-preview --yes", own_archive(&clone)),
     );
     assert_eq!(instances(&server, "kept"), ["cloned", "first"]);
+    let replay = format!("backup replay orders --archive {} --dry-run", own_archive(&clone));
+    assert_eq!(outcomes(&run(&server, &replay)), ["cloned pending"]);
     run(&clone, &remedies[0]);
     assert_eq!(instances(&clone, "orders"), ["first", "later", "original"]);
     assert!(run(&clone, "hub thaw orders --yes --force")["supersedes"].is_string());
