@@ -34,12 +34,6 @@ fn step(advice: &str, command: impl Into<Option<String>>) -> NextStep {
     NextStep { advice: advice.to_owned(), command: command.into() }
 }
 
-/// Quotes a word for a POSIX shell.
-fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./,".contains(letter);
-    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
-}
-
 pub(super) fn for_removed_node() -> NextStep {
     let advice = "This node was removed, and the cluster continues without it. Ask one of its current nodes.";
     step(advice, "outlast explain OL-5017".to_owned())
@@ -106,7 +100,7 @@ fn of_catalog(survey: &Survey<'_>, catalog: &PlacementView, data_dir: &Path) -> 
     if has_no_data(survey, catalog) {
         return step(RESTORE_CLUSTER, "outlast cluster restore --from URL".to_owned());
     }
-    let (layout, data) = (survey.layout, quoted(&data_dir.to_string_lossy()));
+    let (layout, data) = (survey.layout, api::shell_word(&data_dir.to_string_lossy()));
     let unreachable = layout.absent.nodes.keys().filter(|node| !layout.absent.failed.contains(node));
     let dead = Vec::from_iter(unreachable.map(|node| node_name(layout, *node)));
     if dead.is_empty() || dead.len() + 1 < layout.nodes.len() {
@@ -115,7 +109,7 @@ fn of_catalog(survey: &Survey<'_>, catalog: &PlacementView, data_dir: &Path) -> 
             format!("outlast cluster recover inspect --data {data} --out report.json"),
         );
     }
-    let dead = quoted(&dead.join(","));
+    let dead = api::shell_word(&dead.join(","));
     let plan = format!(
         "outlast cluster recover plan --data {data} --dead {dead} --accept-single-copy --out plan.json"
     );
