@@ -104,6 +104,19 @@ fn encryption_outlasts_the_key_records_and_the_setting_until_an_operator_ends_it
 }
 
 #[test]
+fn a_standby_without_the_key_reports_that_before_it_is_promoted() {
+    let scratch = Scratch::new();
+    let keyed = settings([key_file(&scratch.join("keys"), "a")]);
+    let BackedUp { server: _owner, store, scratch: _node, .. } = BackedUp::start(1, keyed);
+    let mut standby = Server::start_with(&scratch.join("standby"), keyed);
+    run(&standby, &format!("link create orders --from {}", file_url(&store)));
+    linked::wait_until_ready(&standby, "standby");
+    standby.stop();
+    let standby = Server::start_with(&scratch.join("standby"), FREQUENT);
+    until_it_is(|| standby.status()["warnings"].to_string(), |it| it.contains("OL-6040"));
+}
+
+#[test]
 fn an_archive_is_encrypted_and_rotated_and_only_its_key_restores_it() {
     let BackedUp { mut server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     server.stop();

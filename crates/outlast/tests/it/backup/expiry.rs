@@ -111,3 +111,21 @@ fn credentials_that_cannot_delete_cause_a_warning_and_lose_nothing() {
     run(&server, &expire);
     assert_eq!(causes(&server), "enabled restored expired");
 }
+
+#[test]
+fn an_interrupted_expiry_of_an_archive_without_a_descriptor_resumes() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "node", &[]);
+    back_up(&server, 1, "s3://bucket");
+    let old = replace(&server);
+    let expire = format!("backup expire orders --archive {old} --yes");
+    bucket.lose(&format!("bucket/archives/{old}"));
+    bucket.deny("node", &["put ", &format!("archives/{old}")]);
+    refused(&server, &expire, "OL-6004");
+    assert_eq!(causes(&server), "enabled restored expired");
+
+    bucket.deny("node", &[]);
+    run(&server, &expire);
+    let data = format!("data/{old}/1/");
+    assert_eq!(bucket.keys().iter().find(|it| it.contains(&data)), None);
+}
