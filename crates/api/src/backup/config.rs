@@ -206,7 +206,9 @@ impl ArchiveCheck {
     /// Two sentences: what was checked now, and the last verification.
     pub fn summary(&self) -> String {
         let now = match &self.from {
-            _ if self.contents => "read every object and checked its hash".to_owned(),
+            _ if self.contents => {
+                "read every object that a restore point needs and checked its hash".to_owned()
+            }
             Some(from) => format!(
                 "checked that the objects for times from {from} on are present, but not their contents"
             ),
