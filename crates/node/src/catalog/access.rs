@@ -6,7 +6,7 @@ use engine::catalog::{self, AdminOp, Audited, RecordAuditEvent, Refusal};
 use runtime::observe::codes::{self, Code};
 
 /// Character limit of an audit event field, at up to four bytes each.
-const TEXT_CHARS_MAX: usize = 1_000;
+pub const TEXT_CHARS_MAX: usize = 1_000;
 
 tokio::task_local! {
     pub(super) static REFUSAL_AUDITED: Cell<bool>;

@@ -45,7 +45,7 @@ impl ObjectStores {
         Ok(Histories::load_with(&bucket, hub, &self.hub_names).await?)
     }
 
-    async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
+    pub(super) async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
         let catalog = self.node.catalog();
         Ok(LocalCatalog {
             hubs: self.hubs_with_locations().await?,

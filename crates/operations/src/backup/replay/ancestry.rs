@@ -46,6 +46,10 @@ impl Span {
         Self { archive: archive.to_owned(), after, through: Bound::END }
     }
 
+    pub(super) fn contains(&self, (partition, index): (u32, u64)) -> bool {
+        self.after.of(partition) < index && index <= self.through.of(partition)
+    }
+
     fn is_empty(&self) -> bool {
         let mut partitions = self.after.indexes.keys().chain(self.through.indexes.keys());
         self.after.others >= self.through.others
@@ -145,10 +149,16 @@ impl Ancestry {
         holders
     }
 
-    /// Whether `kept` may have an entry of `archive` from another of its [holders](Self::holders).
-    pub(super) fn may_share(&self, kept: &[Span], archive: &str, entry: (u32, u64)) -> bool {
-        let mut others = self.holders(archive, entry).into_iter().filter(|it| *it != archive);
-        others.any(|it| entry.1 <= reach(kept, it).of(entry.0))
+    /// The other [holders](Self::holders) of an entry's position from which `kept` has that position.
+    pub(super) fn kept_holders<'a>(
+        &'a self,
+        kept: &[Span],
+        archive: &'a str,
+        entry: (u32, u64),
+    ) -> BTreeSet<&'a str> {
+        let mut holders = self.holders(archive, entry);
+        holders.retain(|it| *it != archive && entry.1 <= reach(kept, it).of(entry.0));
+        holders
     }
 
     /// All that `current` has and one of the `branches` lacks.
@@ -320,10 +330,10 @@ mod tests {
             [("x", "a", 11..=15), ("x", "c", 11..=13), ("a", "b", 11..=15), ("y", "b", 11..=12)]
         {
             let kept = ancestry.leading_to(current);
-            let shared = (1..40).filter(|it| ancestry.may_share(&kept, archive, (1, *it)));
+            let shared = (1..40).filter(|it| !ancestry.kept_holders(&kept, archive, (1, *it)).is_empty());
             assert_eq!(Vec::from_iter(shared), Vec::from_iter(expected), "{current} and {archive}");
         }
-        assert!(!ancestry.may_share(&ancestry.leading_to("y"), "a", (1, 13)));
+        assert!(ancestry.kept_holders(&ancestry.leading_to("y"), "a", (1, 13)).is_empty());
     }
 
     #[test]

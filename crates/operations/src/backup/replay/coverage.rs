@@ -48,6 +48,8 @@ pub(in crate::backup) trait Visitor: Send + 'static {
 #[derive(Debug, Default)]
 pub(in crate::backup) struct Coverage {
     pub(in crate::backup) unknown: Vec<Omission>,
+    /// The spans and partitions that lack no entry.
+    pub(super) intact: Vec<(Span, u32)>,
     /// The last archive is complete through this time.
     pub(super) through: Timestamp,
     /// The archives of restored hubs that were replaced before their first thaw.
@@ -116,7 +118,7 @@ impl HubLog<'_> {
                 meter: Arc::clone(&self.meter),
             };
             let work = async move || reader.read(&mut visitor).await.map(|ends| (visitor, ends));
-            let (returned, Ends { gaps, freezes, before_restart }) =
+            let (returned, Ends { gaps, mut intact, freezes, before_restart }) =
                 self.service.stores.staging(&archive, work).await?;
             visitor = returned;
             coverage.unknown.extend(gaps.into_iter().map(|problem| Omission { problem, remedy: None }));
@@ -127,15 +129,16 @@ impl HubLog<'_> {
             }));
             let is_final = freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it)));
             if !is_final && !is_continued {
-                let is_covered = is_flushed || passes_until;
-                coverage
-                    .unknown
-                    .extend((!is_covered).then(|| self.open_end(&span.archive, coverage.through)));
+                if !is_flushed && !passes_until {
+                    coverage.unknown.push(self.open_end(&span.archive, coverage.through));
+                    intact.clear();
+                }
             } else if !freezes.is_empty()
                 && freezes.iter().all(|it| it.iter().any(|it| it == FROZEN_RESTORED))
             {
                 coverage.unused.push(span.archive.clone());
             }
+            coverage.intact.extend(intact.into_iter().map(|it| (span.clone(), it)));
         }
         Ok((visitor, coverage))
     }

@@ -1,45 +1,108 @@
 //! Finds in the audit log which requests an earlier replay has submitted. That keeps a replay from applying a request
 //! twice when the receiving hub's backup cannot show it.
 
+use std::collections::BTreeSet;
+
 use archive::show_time;
 use engine::catalog::{AdminOp, AuditEventView, Outcome};
+use node::catalog::access::TEXT_CHARS_MAX;
 use procedures::OperationError;
 
 use super::ancestry::Ancestry;
-use super::keys::IdFormat;
+use super::keys::{IdFormat, Key};
 use super::scan::Found;
 use crate::backup::BackupService;
 
-/// Positions that an audit event names.
-const AUDITED_MAX: usize = 100;
-/// Marks a replay with [`IdFormat::Time`].
-const ID_NOTE: &str = "; ids by log time";
+/// Precedes the short forms of the keys. Release 0.1.0 listed only positions.
+const KEYS: &str = "; keys ";
+/// Stands for the items that a list leaves out.
+const MORE: &str = "...";
+/// Room for the text around the lists.
+const FRAME_CHARS_MAX: usize = 150;
+
+fn short(key: Key) -> String {
+    hex::encode(&key[..3])
+}
 
 /// The detail of the audit event for the pending commands, whose positions are relative to `archive`.
-pub(super) fn audit_detail(archive: &str, found: &[Found], format: IdFormat) -> String {
-    let positions =
-        Vec::from_iter(found.iter().filter(|it| it.is_pending()).map(|it| it.listed.position.as_str()));
-    let (named, others) = positions.split_at(positions.len().min(AUDITED_MAX));
-    let last = others.last().map(|it| format!(" ... {it}")).unwrap_or_default();
-    let note = if format == IdFormat::Time { ID_NOTE } else { "" };
-    format!("{} commands of archive {archive}: {}{last}{note}", positions.len(), named.join(" "))
+pub(super) fn audit_detail(archive: &str, found: &[Found]) -> String {
+    let pending = found.iter().filter(|it| it.is_pending());
+    let (positions, keys): (Vec<_>, Vec<_>) =
+        pending.map(|it| (&*it.listed.position, short(it.keys.sent))).unzip();
+    let (room, mut keys) = (TEXT_CHARS_MAX - FRAME_CHARS_MAX, keys.join(" "));
+    let mut listed = positions.join(" ");
+    if listed.len() + keys.len() > room {
+        keys = MORE.to_owned();
+    }
+    if let Some(last) = positions.last().filter(|_| listed.len() > room) {
+        listed.truncate(listed[..listed.floor_char_boundary(room)].rfind(' ').unwrap_or(0));
+        listed += &format!(" {MORE} {last}");
+    }
+    format!("{} commands of archive {archive}: {listed}{KEYS}{keys}", positions.len())
 }
 
-fn absolute<'a>(archive: &'a str, position: &'a str) -> (&'a str, &'a str) {
-    position.split_once(':').unwrap_or((archive, position))
+/// What an audit detail says that a replay has submitted.
+struct Submitted<'a> {
+    /// Archives and positions. `None` if the list is incomplete.
+    positions: Option<BTreeSet<(&'a str, &'a str)>>,
+    /// `None` if they are not listed.
+    keys: Option<BTreeSet<&'a str>>,
 }
 
-/// Whether the replay with this audit detail may have submitted a position. A shortened list may include any.
-fn may_include(detail: &str, wanted: (&str, &str)) -> bool {
-    let listed = detail.split_once(" commands of archive ").and_then(|it| it.1.split_once(": "));
-    listed.is_some_and(|(archive, positions)| {
-        positions.split([' ', ';']).any(|it| it == "..." || absolute(archive, it) == wanted)
-    })
+impl<'a> Submitted<'a> {
+    fn parse(detail: &'a str) -> Option<Self> {
+        let (archive, lists) = detail.split_once(" commands of archive ")?.1.split_once(": ")?;
+        // The audit log marks a detail that it has cut with an ellipsis.
+        let words = |list: &'a str| {
+            let list = list.split(';').next().unwrap_or_default();
+            (!list.contains(MORE) && !list.contains('…')).then(|| list.split_whitespace())
+        };
+        let absolute = |it: &'a str| it.split_once(':').unwrap_or((archive, it));
+        Some(Self {
+            positions: words(lists).map(|it| it.map(absolute).collect()),
+            keys: lists.split_once(KEYS).and_then(|it| words(it.1)).map(Iterator::collect),
+        })
+    }
+
+    fn has_key(&self, key: Key) -> bool {
+        self.keys.as_ref().is_some_and(|it| it.contains(&*short(key)))
+    }
+
+    fn may_include(&self, command: &Found, ancestry: &Ancestry) -> bool {
+        if self.keys.is_some() {
+            return command.keys.all().any(|it| self.has_key(it));
+        }
+        let position = format!("{}.{}", command.entry.0, command.entry.1);
+        self.positions.as_ref().is_none_or(|listed| {
+            ancestry
+                .holders(&command.archive, command.entry)
+                .iter()
+                .any(|it| listed.contains(&(it, &position)))
+        })
+    }
 }
 
 impl BackupService {
-    /// Refuses the pending commands that an earlier replay may have submitted to `hub` under other ids, or under
-    /// ids that it has forgotten.
+    async fn for_each_replay(
+        &self,
+        hub: &str,
+        mut visit: impl FnMut(&AuditEventView, &Submitted<'_>) + Send,
+    ) -> Result<(), OperationError> {
+        let verb = AdminOp::ReplayBackup.rules().verb;
+        let visit = |event: &AuditEventView| {
+            if event.verb == verb
+                && event.on == hub
+                && event.outcome == Outcome::Done
+                && let Some(submitted) = Submitted::parse(&event.detail)
+            {
+                visit(event, &submitted);
+            }
+        };
+        self.stores.read_audit_log(0, visit).await
+    }
+
+    /// Refuses the pending commands that an earlier replay may have submitted to `hub`, unless the hub would take them
+    /// for retries.
     pub(super) async fn refuse_submitted(
         &self,
         hub: &str,
@@ -49,28 +112,48 @@ impl BackupService {
         if !found.iter().any(Found::is_pending) {
             return Ok(());
         }
-        let (verb, remembered) = (AdminOp::ReplayBackup.rules().verb, self.keys_remembered_since());
-        let is_by_time = self.id_format() == IdFormat::Time;
-        let visit = |event: &AuditEventView| {
-            if event.verb == verb
-                && event.on == hub
-                && event.outcome == Outcome::Done
-                && (event.at <= remembered || event.detail.contains(ID_NOTE) != is_by_time)
-            {
-                refuse_included(event, ancestry, found);
+        let (remembered, format) = (self.keys_remembered_since(), self.id_format());
+        let visit = |replay: &AuditEventView, submitted: &Submitted<'_>| {
+            let has_same_ids = replay.detail.contains(KEYS) || format == IdFormat::Archive;
+            for command in found.iter_mut().filter(|it| it.is_pending()) {
+                let is_retry =
+                    submitted.has_key(command.keys.sent) || (submitted.keys.is_none() && has_same_ids);
+                let is_possible = submitted.keys.is_some() || command.at < replay.at;
+                if is_possible
+                    && !(is_retry && replay.at > remembered)
+                    && submitted.may_include(command, ancestry)
+                {
+                    command.refuse(&format!("the replay at {} may have applied it", show_time(replay.at)));
+                }
             }
         };
-        self.stores.read_audit_log(0, visit).await
+        self.for_each_replay(hub, visit).await
     }
-}
 
-fn refuse_included(replay: &AuditEventView, ancestry: &Ancestry, found: &mut [Found]) {
-    for command in found.iter_mut().filter(|it| it.is_pending() && it.at < replay.at) {
-        let position = format!("{}.{}", command.entry.0, command.entry.1);
-        let holders = ancestry.holders(&command.archive, command.entry);
-        if holders.iter().any(|it| may_include(&replay.detail, (it, &position))) {
-            command.refuse(&format!("the replay at {} may have applied it", show_time(replay.at)));
-        }
+    /// A warning if `hub` may take pending commands for retries of a recent replay.
+    pub(super) async fn retry_warning(
+        &self,
+        hub: &str,
+        ancestry: &Ancestry,
+        found: &[Found],
+    ) -> Result<Option<String>, OperationError> {
+        let (remembered, mut retries) = (self.keys_remembered_since(), BTreeSet::new());
+        let visit = |replay: &AuditEventView, submitted: &Submitted<'_>| {
+            let is_retry = |it: &&Found| match submitted.keys {
+                Some(_) => submitted.has_key(it.keys.sent),
+                None => submitted.may_include(it, ancestry),
+            };
+            let pending = found.iter().filter(|it| it.is_pending() && replay.at > remembered);
+            retries.extend(pending.filter(is_retry).map(|it| it.keys.sent));
+        };
+        self.for_each_replay(hub, visit).await?;
+        Ok((!retries.is_empty()).then(|| {
+            format!(
+                "up to {} of these commands were sent by a replay in the last ten minutes. The hub repeats its answer \
+                 to those, and does not apply them again until that time has passed",
+                retries.len()
+            )
+        }))
     }
 }
 
@@ -80,10 +163,31 @@ mod tests {
 
     #[test]
     fn an_audit_detail_names_positions_in_any_archive() {
-        let detail = "2 commands of archive a: 0.16 b:2.36; latest disk attested";
-        let included = [("a", "0.16"), ("b", "2.36"), ("a", "2.36"), ("b", "0.16"), ("a", "0.1")];
-        assert_eq!(included.map(|it| may_include(detail, it)), [true, true, false, false, false]);
-        assert!(may_include("101 commands of archive a: 0.1 ... 0.200", ("a", "0.150")));
-        assert!(!may_include("0 commands of archive a: ", ("a", "0.1")));
+        let released =
+            Submitted::parse("2 commands of archive a: 0.16 b:2.36; latest disk attested").unwrap();
+        assert_eq!((released.positions, released.keys), (Some([("a", "0.16"), ("b", "2.36")].into()), None));
+        for detail in ["101 commands of archive a: 0.1 ... 0.200", "300 commands of archive a: 0.1 0.… 5f"]
+        {
+            assert_eq!(Submitted::parse(detail).unwrap().positions, None);
+        }
+        assert_eq!(Submitted::parse("0 commands of archive a: ").unwrap().positions, Some([].into()));
+    }
+
+    #[test]
+    fn an_audit_detail_of_any_length_fits_and_includes_its_commands() {
+        let archive = "0123456789abcdef";
+        for (count, has_keys, has_positions) in [(25, true, true), (35, false, true), (500, false, false)] {
+            let command = |index| {
+                let mut command = Found::start_at(archive, (0, index));
+                command.listed.position.insert_str(0, "0123456789abcdef:");
+                command
+            };
+            let found = Vec::from_iter((100..100 + count).map(command));
+            let detail = audit_detail(archive, &found) + "; latest disk attested";
+            let submitted = Submitted::parse(&detail).unwrap();
+            assert!(detail.len() <= TEXT_CHARS_MAX, "{detail}");
+            assert_eq!((submitted.keys.is_some(), submitted.positions.is_some()), (has_keys, has_positions));
+            assert!(found.iter().all(|it| submitted.may_include(it, &Ancestry::default())), "{detail}");
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::history::{Cause, Histories, Record};
+use archive::history::{Cause, Histories, History, LocalCatalog, Record};
 use archive::stage::Meter;
 use archive::stage::salvage::{is_continuation, kept_through};
 use archive::{Archive, Error, Timeline};
@@ -68,18 +68,22 @@ impl BackupService {
         (url, archive): (Option<&str>, Option<&str>),
         meter: &Arc<Meter>,
     ) -> Result<HubLog<'_>, OperationError> {
-        let catalog = self.node.catalog();
-        let (hubs, backups, recoveries) =
-            (catalog.hubs().await?, catalog.backups().await?, catalog.recoveries().await?);
+        let catalog = self.stores.local_catalog().await?;
+        let LocalCatalog { hubs, backups, recoveries, .. } = &catalog;
         let view = hubs.iter().find(|it| it.name == name);
         let (own, origin) =
             (view.map(|it| &it.backup).filter(|it| it.is_enabled()), view.and_then(|it| it.origin.as_ref()));
-        let url = url.or(own.map(|it| &*it.url)).or(origin.map(|it| &*it.url)).unwrap_or_default().to_owned();
+        let url = url.or(view.and_then(last_location)).unwrap_or_default().to_owned();
         let current = own.map_or_else(|| format!("of {name}"), |it| it.archive.clone());
         let (mut records, mut moves, mut is_apart) = (Vec::<Record>::new(), Moves::default(), own.is_none());
         if !url.is_empty() {
             let histories = Histories::load(&self.stores.bucket(&url)?, name).await?;
-            let history = histories.of_archive(&current).or_else(|| histories.of_archive(&origin?.archive));
+            let is_former =
+                |it: &&History| view.is_some_and(|view| last_own(&it.records, view, &catalog).is_some());
+            let history = histories
+                .of_archive(&current)
+                .or_else(|| histories.all.iter().rfind(is_former).filter(|_| own.is_none()))
+                .or_else(|| histories.of_archive(&origin?.archive));
             is_apart |= history.is_none();
             if let Some(history) = history.or_else(|| histories.of_archive(archive?)) {
                 records = founding_records(&history.records);
@@ -87,8 +91,9 @@ impl BackupService {
             }
         }
         let is_unrecorded = records.iter().all(|it| it.archive != current);
+        let former = view.filter(|_| own.is_none()).and_then(|it| continue_former(&records, it, &catalog));
         if is_unrecorded {
-            records.push(Record { archive: current.clone(), ..Record::default() });
+            records.push(Record { archive: current.clone(), ..former.unwrap_or_default() });
         }
         let writer = |archive: &str| {
             hubs.iter().find(|it| it.backup.archive == archive).or(view.filter(|_| archive == current))
@@ -106,20 +111,20 @@ impl BackupService {
         }
         for record in &mut records {
             if let Some(hub) = writer(&record.archive).filter(|_| record.parent.is_empty()) {
-                add_parent(record, hub, &recoveries);
+                add_parent(record, hub, recoveries);
             }
         }
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
-        let connection = Box::pin(self.connect_source(name, (&ancestry, &moves), &current, &hubs)).await;
+        let connection = Box::pin(self.connect_source(name, (&ancestry, &moves), &current, hubs)).await;
         let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
         let closing = recoveries.iter().filter(|it| it.has_founded());
         let mut log = HubLog {
             service: self,
             meter,
             url,
-            hubs,
+            hubs: hubs.clone(),
             restores,
             ancestry,
             current,
@@ -130,7 +135,7 @@ impl BackupService {
             recovered: closing.map(|it| it.backup.archive.clone()).collect(),
             uncertain: Vec::new(),
         };
-        Box::pin(log.refine_recoveries(&recoveries)).await?;
+        Box::pin(log.refine_recoveries(recoveries)).await?;
         Ok(log)
     }
 
@@ -163,6 +168,27 @@ impl BackupService {
             Err(_) => Err(format!("{url} did not respond within {LOCATION_WAIT:?}")),
         }
     }
+}
+
+/// Where a hub is backed up, was backed up last, or else was restored from.
+fn last_location(hub: &HubView) -> Option<&str> {
+    let own = Some(&hub.backup.url).filter(|it| !it.is_empty()).or(hub.former_locations.last());
+    own.or(hub.origin.as_ref().map(|it| &it.url)).map(String::as_str)
+}
+
+/// The record of the last archive that this very hub has written. A copy of its cluster writes those of its forks.
+fn last_own<'a>(records: &'a [Record], hub: &HubView, catalog: &LocalCatalog) -> Option<&'a Record> {
+    let is_of_copy =
+        |it: &Record| !it.last_commands.is_empty() && !catalog.backups.branches.contains(&it.archive);
+    records.iter().rfind(|it| catalog.is_of(it, hub) && !is_of_copy(it))
+}
+
+/// A hub whose backup is disabled has all of its last archive, unless a recovery has lost some.
+fn continue_former(earlier: &[Record], hub: &HubView, catalog: &LocalCatalog) -> Option<Record> {
+    let (former, mut record) = (last_own(earlier, hub, catalog)?, Record::default());
+    let is_later = |it: &&RecoveryJob| it.hub == hub.id.0 && it.has_founded() && it.lineage > former.lineage;
+    catalog.recoveries.iter().rev().filter(is_later).for_each(|job| record.add_recovery(job));
+    Some(Record { parent: former.archive.clone(), ..record })
 }
 
 /// The restore that has read this archive.

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use api::{DiscardedBranch, Omission, ReplayOutcome, ReplayReceipt, ReplayRequest};
 use archive::show_time;
 use archive::stage::Meter;
-use engine::catalog::AdminOp;
+use engine::catalog::{AdminOp, HubView};
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::Hub;
@@ -75,12 +75,7 @@ impl BackupService {
                 require_thawed(&hub).await?;
             }
             let (log, mut window) = Box::pin(self.window(&request, &meter)).await?;
-            let mut other = None;
-            if options.into.is_some() || selector.from.is_some() {
-                let own = other.insert(Box::pin(self.hub_log(&target.name, (None, None), &meter)).await?);
-                own.ancestry.0.extend(log.ancestry.0.iter().cloned());
-                own.uncertain.extend(log.uncertain.iter().cloned());
-            }
+            let other = Box::pin(self.receiver_log(&request, &target, &log)).await?;
             let own = other.as_ref().unwrap_or(&log);
             let (kept, format) = (own.ancestry.leading_to(&own.current), self.id_format());
             if selector.at.is_some() && selector.archive.is_none() {
@@ -104,6 +99,11 @@ impl BackupService {
                 Box::pin(self.refuse_submitted(&target.name, &own.ancestry, &mut found)).await?;
                 receipt.warnings.push(format!("{UNSEEN_REPEATS}: {why}"));
             }
+            if options.again {
+                receipt
+                    .warnings
+                    .extend(Box::pin(self.retry_warning(&target.name, &own.ancestry, &found)).await?);
+            }
             if !options.allow_newer_targets {
                 Box::pin(starts.refuse_newer_targets(&hub, &mut found)).await?;
             }
@@ -120,7 +120,7 @@ impl BackupService {
             receipt.unknown.extend(unverified(&found));
             if !options.dry_run {
                 let attested = if options.attest_latest_disk { "; latest disk attested" } else { "" };
-                let detail = audit_detail(&receipt.archive, &found, format) + attested;
+                let detail = audit_detail(&receipt.archive, &found) + attested;
                 let event = audit_event(AdminOp::ReplayBackup, &target.name, &detail);
                 self.node.catalog().record_audit_event(by, event).await?;
                 let work = async move || {
@@ -134,6 +134,22 @@ impl BackupService {
             receipt.complete = !has_failed && receipt.unknown.is_empty() && receipt.unsupported.is_empty();
             Ok(receipt)
         })
+    }
+
+    /// The archives of the receiving hub together with those of `source`, unless they are the same.
+    async fn receiver_log(
+        &self,
+        request: &Replay,
+        target: &HubView,
+        source: &HubLog<'_>,
+    ) -> Result<Option<HubLog<'_>>, OperationError> {
+        if request.options.into.is_none() && request.selector.from.is_none() {
+            return Ok(None);
+        }
+        let mut own = Box::pin(self.hub_log(&target.name, (None, None), &source.meter)).await?;
+        own.ancestry.0.extend(source.ancestry.0.iter().cloned());
+        own.uncertain.extend(source.uncertain.iter().cloned());
+        Ok(Some(own))
     }
 
     /// The hub's archives, and at least one span. A window that starts at a time has only its first.
@@ -174,6 +190,12 @@ impl BackupService {
             if !log.ancestry.is_relation_known(archive, &log.current) {
                 return Err(OperationError::RestoreRefused(format!(
                     "an earlier release did not record how much of archive {archive} the hub contains; add --since"
+                )));
+            }
+            if request.options.into.is_some() && *archive == log.current {
+                return Err(OperationError::RestoreRefused(format!(
+                    "--archive selects what task hub {hub:?} lacks, also with --into, and {archive} is its current \
+                     archive; add --since"
                 )));
             }
             // The copy that continued after a fork lacks what the other one has uploaded to their archive.

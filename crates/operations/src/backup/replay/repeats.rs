@@ -11,12 +11,33 @@ use engine::time::Timestamp;
 use procedures::OperationError;
 
 use super::ancestry::{Span, preceding};
+use super::coverage::Coverage;
 use super::keys::IdFormat;
 use super::log::{HubLog, Uncertain};
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
 
 const KEY_LIFETIME: Duration = Duration::from_secs(REQUEST_WINDOW_SECONDS);
+
+/// What the search for repeats has read.
+#[derive(Default)]
+struct Searched {
+    intact: Vec<(Span, u32)>,
+    /// A part that the store lacks.
+    gap: Option<String>,
+}
+
+impl Searched {
+    fn add(&mut self, mut coverage: Coverage) {
+        self.gap = coverage.unknown.pop().map(|it| it.problem).or(self.gap.take());
+        self.intact.extend(coverage.intact);
+    }
+
+    fn includes(&self, archive: &str, entry: (u32, u64)) -> bool {
+        let mut spans = self.intact.iter().filter(|it| it.0.archive == archive && it.1 == entry.0);
+        spans.any(|it| it.0.contains(entry))
+    }
+}
 
 impl BackupService {
     /// A hub may have forgotten the idempotency keys that it saw before this time.
@@ -39,55 +60,54 @@ impl BackupService {
         let kept = own.ancestry.leading_to(&own.current);
         refuse_uncertain(&own.uncertain, &kept, found);
         let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(()) };
-        let search = Box::pin(self.search_backup((own, target), since, found, options)).await;
-        if !matches!(search, Ok((None, _))) {
-            for command in pending(found) {
-                if own.ancestry.may_share(&kept, &command.archive, command.entry) {
-                    command.refuse("both copies of the cluster may have had it");
-                }
+        let mut searched = Searched::default();
+        let began = Box::pin(self.search_backup(own, since, (found, &mut searched), options)).await;
+        for command in pending(found) {
+            let holders = own.ancestry.kept_holders(&kept, &command.archive, command.entry);
+            if holders.iter().any(|it| !searched.includes(it, command.entry)) {
+                command.refuse("both copies of the cluster may have had it");
             }
         }
-        let (gap, began) = search?;
-        let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
-        let gap = gap.or(late).filter(|_| since <= self.keys_remembered_since());
+        self.stores.archive_of(target)?;
+        let late = began?.map(|at| format!("the hub's backup began at {}", show_time(at)));
+        let gap = searched.gap.or(late).filter(|_| since <= self.keys_remembered_since());
         gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it)))
     }
 
-    /// Returns a part of the hub's log that the store lacks, and when its backup began if that was after `since`.
+    /// Searches the archives that the hub descends from. Returns when its backup began, if that was after `since`.
     async fn search_backup(
         &self,
-        (own, target): (&HubLog<'_>, &HubView),
+        own: &HubLog<'_>,
         since: Timestamp,
-        found: &mut [Found],
+        (found, searched): (&mut [Found], &mut Searched),
         options: &ReplayRequest,
-    ) -> Result<(Option<String>, Option<Timestamp>), OperationError> {
-        self.stores.archive_of(target)?;
+    ) -> Result<Option<Timestamp>, OperationError> {
         let (recent, began) = own.kept_since(since).await?;
-        let mut gap = Box::pin(self.mark_seen(own, &recent, pending(found), options)).await?;
+        searched.add(Box::pin(self.mark_seen(own, &recent, pending(found), options)).await?);
         // The older spans come separately, so that a former store that fails takes nothing from the result so far.
         let branches = found.iter().filter(|it| it.is_pending()).map(|it| it.archive.as_str()).collect();
         let older = preceding(own.ancestry.since_branching(&own.current, &branches), &recent);
-        gap = Box::pin(self.mark_seen(own, &older, pending(found), options)).await?.or(gap);
+        searched.add(Box::pin(self.mark_seen(own, &older, pending(found), options)).await?);
         // Only the state before a request shows that it was a retry, whose original may be a little older.
         let unverified =
             Vec::from_iter(pending(found).into_iter().filter(|it| it.original != Outcome::Applied));
         if let Some(first) = unverified.first() {
             let spans = preceding(own.kept_since(first.at.minus(KEY_LIFETIME)).await?.0, &recent);
-            gap = Box::pin(self.mark_seen(own, &spans, unverified, options)).await?.or(gap);
+            searched.add(Box::pin(self.mark_seen(own, &spans, unverified, options)).await?);
         }
-        Ok((gap, began))
+        Ok(began)
     }
 
-    /// Settles those of the `commands` that `spans` hold. Returns a part of the spans that the store lacks.
+    /// Settles those of the `commands` that `spans` hold.
     async fn mark_seen(
         &self,
         own: &HubLog<'_>,
         spans: &[Span],
         commands: Vec<&mut Found>,
         options: &ReplayRequest,
-    ) -> Result<Option<String>, OperationError> {
+    ) -> Result<Coverage, OperationError> {
         let keys = commands.iter().flat_map(|it| it.keys.all()).map(|key| (key, None)).collect();
-        let (Tally { keys, attempts, .. }, mut coverage) =
+        let (Tally { keys, attempts, .. }, coverage) =
             own.read(spans, None, Tally { keys, ..Tally::default() }).await?;
         let remembered = self.keys_remembered_since();
         for command in commands {
@@ -104,7 +124,7 @@ impl BackupService {
                 command.refuse("no snapshot shows whether the hub accepted an earlier attempt");
             }
         }
-        Ok(coverage.unknown.pop().map(|it| it.problem))
+        Ok(coverage)
     }
 }
 
@@ -127,34 +147,15 @@ fn refuse_uncertain(uncertain: &[Uncertain], kept: &[Span], found: &mut [Found])
 
 #[cfg(test)]
 mod tests {
-    use api::{ReplayKind, ReplayedCommand};
-    use engine::id::InstanceId;
-
     use super::super::ancestry::Bound;
-    use super::super::keys::Keys;
     use super::*;
-
-    fn start_at(archive: &str, entry: (u32, u64)) -> Found {
-        let listed = ReplayedCommand {
-            position: format!("{}.{}", entry.0, entry.1),
-            at: String::new(),
-            kind: ReplayKind::Start,
-            id: "order".to_owned(),
-            name: String::new(),
-            outcome: ReplayOutcome::Pending,
-            error: None,
-        };
-        let (archive, id) = (archive.to_owned(), InstanceId::parse("order").unwrap());
-        let (at, original) = (Timestamp::ZERO, Outcome::Applied);
-        Found { archive, entry, at, id, keys: Keys::default(), original, spooled: (0, 0), listed }
-    }
 
     #[test]
     fn only_a_descendant_of_a_recovery_refuses_its_uncertain_tail() {
         let tail = [Uncertain { archive: "a".into(), child: "b".into(), partition: 1, indexes: 5..=6 }];
         for (last, expected) in [("b", [false, true, true, true]), ("restored-earlier", [true; 4])] {
-            let mut found =
-                [("a", (1, 6)), ("a", (1, 7)), ("a", (0, 6)), ("b", (1, 6))].map(|it| start_at(it.0, it.1));
+            let mut found = [("a", (1, 6)), ("a", (1, 7)), ("a", (0, 6)), ("b", (1, 6))]
+                .map(|it| Found::start_at(it.0, it.1));
             refuse_uncertain(&tail, &["a", last].map(|it| Span::rest(it, Bound::START)), &mut found);
             assert_eq!(found.map(|it| it.is_pending()), expected);
         }

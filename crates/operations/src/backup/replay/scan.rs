@@ -51,6 +51,22 @@ impl Found {
         self.listed.outcome == ReplayOutcome::Pending
     }
 
+    #[cfg(test)]
+    pub(super) fn start_at(archive: &str, entry: (u32, u64)) -> Self {
+        let listed = ReplayedCommand {
+            position: format!("{}.{}", entry.0, entry.1),
+            at: String::new(),
+            kind: ReplayKind::Start,
+            id: "order".to_owned(),
+            name: String::new(),
+            outcome: ReplayOutcome::Pending,
+            error: None,
+        };
+        let (archive, id) = (archive.to_owned(), InstanceId::parse("order").unwrap());
+        let (at, original) = (Timestamp::ZERO, Outcome::Applied);
+        Self { archive, entry, at, id, keys: Keys::default(), original, spooled: (0, 0), listed }
+    }
+
     /// Leaves it to the operator, because the hub may have it for this reason.
     pub(super) fn refuse(&mut self, why: &str) {
         self.listed.outcome = ReplayOutcome::Refused;

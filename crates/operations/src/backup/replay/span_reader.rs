@@ -41,6 +41,8 @@ pub(super) struct SpanReader {
 #[derive(Default)]
 pub(super) struct Ends {
     pub(super) gaps: Vec<String>,
+    /// The partitions of which it has read every wanted entry.
+    pub(super) intact: Vec<u32>,
     /// The freeze reasons of each partition that was read to the end of its log.
     pub(super) freezes: Vec<Vec<String>>,
     /// For each partition that may have continued on an older disk before it was superseded, a time before that.
@@ -118,6 +120,7 @@ impl SpanReader {
             }
             let state =
                 scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?.unwrap_or_default();
+            ends.intact.extend(scan.gaps.is_empty().then_some(partition));
             if lacks_thaw && scan.gaps.is_empty() && !state.freezes.iter().any(|it| it == FROZEN_RESTORED) {
                 scan.gaps.push("its hub may have accepted requests before the archive began".to_owned());
             }

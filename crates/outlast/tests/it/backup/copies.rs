@@ -133,13 +133,19 @@ fn the_running_copy_can_replay_what_only_the_frozen_one_accepted() {
     old.kill();
     let window = run(&server, &format!("backup replay orders --since {first} --dry-run"));
     assert_eq!(outcomes(&window), ["shared present", "original present"]);
-    assert_eq!(field(&window["left_out"], "archive"), [branch]);
+    assert_eq!(field(&window["left_out"], "archive"), [&*branch]);
     for _ in 0..2 {
         let receipt = run(&server, &replay);
         assert_eq!(outcomes(&receipt), ["shared present", "copied applied"]);
         assert_eq!(receipt["complete"], true);
     }
     assert_eq!(instances(&server, "orders"), ["copied", "first", "original", "shared"]);
+
+    // This hub has no backup, and has the original of the request that `orders` has replayed.
+    run(&server, &format!("hub restore orders --archive {branch} --as other --no-preview --yes"));
+    run(&server, "hub thaw other --yes");
+    let into = run(&server, &format!("backup replay orders --since {first} --into other --dry-run"));
+    assert_eq!(outcomes(&into), ["shared present", "original pending", "copied present"]);
 }
 
 #[test]

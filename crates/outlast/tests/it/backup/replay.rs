@@ -346,6 +346,28 @@ fn a_repeated_replay_refuses_what_a_hub_without_a_backup_may_have_applied() {
 }
 
 #[test]
+fn a_hub_whose_backup_is_disabled_does_not_get_its_own_requests_again() {
+    let BackedUp { server, store, first, scratch: _scratch } = BackedUp::start(1, FREQUENT);
+    start(&server, "orders", "own");
+    create(&server, "orders");
+    run(&server, "backup disable orders --yes");
+    let replay = format!("backup replay orders --since {first} --from {} --dry-run", file_url(&store));
+    assert_eq!(field(&run(&server, &replay)["commands"], "outcome"), ["present"]);
+}
+
+#[test]
+fn a_replay_into_another_hub_says_when_it_has_no_effect() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
+    start(&server, "orders", "own");
+    run(&server, "hub create other --partitions 1");
+    let archive = own_archive(&server);
+    refused(&server, &format!("backup replay orders --archive {archive} --into other --yes"), "add --since");
+    let again = format!("backup replay orders --since {first} --into other --again --yes");
+    let is_warned = || run(&server, &again)["warnings"].to_string().contains("does not apply them again");
+    assert_eq!([is_warned(), is_warned()], [false, true]);
+}
+
+#[test]
 fn a_replay_of_an_archive_without_its_end_submits_the_rest_and_fails() {
     let BackedUp { server, store, first, scratch: _scratch } = BackedUp::start(1, FREQUENT);
     start(&server, "orders", "uploaded");
