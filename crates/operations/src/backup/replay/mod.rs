@@ -42,8 +42,6 @@ use self::scan::{Scan, Tally, unverified};
 use self::submit::{Spool, submit_pending};
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
 
-const UNSEEN_REPEATS: &str = "a request that its client retried or another cluster replayed over ten minutes ago would take effect twice";
-
 /// An authorized request to replay.
 #[derive(Debug, Clone)]
 pub struct Replay {
@@ -93,17 +91,10 @@ impl BackupService {
                     .extend(coverage.caveats.into_iter().flat_map(|it| it.at(at, false).clock_warnings()));
             }
             found.sort_by_key(|it| it.at);
-            if !options.again
-                && let Err(why) = Box::pin(self.mark_repeats(own, &target, &mut found, options)).await
-            {
-                Box::pin(self.refuse_submitted(&target.name, &own.ancestry, &mut found)).await?;
-                receipt.warnings.push(format!("{UNSEEN_REPEATS}: {why}"));
-            }
-            if options.again {
-                receipt
-                    .warnings
-                    .extend(Box::pin(self.retry_warning(&target.name, &own.ancestry, &found)).await?);
-            }
+            receipt.warnings.extend(match options.again {
+                true => Box::pin(self.retry_warning(&target.name, &own.ancestry, &found)).await?,
+                false => Box::pin(self.mark_repeats(own, &target, &mut found, options)).await?,
+            });
             if !options.allow_newer_targets {
                 Box::pin(starts.refuse_newer_targets(&hub, &mut found)).await?;
             }

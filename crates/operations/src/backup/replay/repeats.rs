@@ -17,6 +17,7 @@ use super::log::{HubLog, Uncertain};
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
 
+const UNSEEN_REPEATS: &str = "a request that its client retried or another cluster replayed over ten minutes ago would take effect twice";
 const KEY_LIFETIME: Duration = Duration::from_secs(REQUEST_WINDOW_SECONDS);
 
 /// What the search for repeats has read.
@@ -49,17 +50,18 @@ impl BackupService {
         IdFormat::of_cluster_version(self.node.gateway().agreed().cluster_version())
     }
 
-    /// Settles the commands that the receiving hub has applied under their keys. Fails if it may have missed some.
+    /// Settles the commands that the receiving hub has applied, and refuses those that it may have. Returns a warning if
+    /// it may have missed some.
     pub(super) async fn mark_repeats(
         &self,
         own: &HubLog<'_>,
         target: &HubView,
         found: &mut [Found],
         options: &ReplayRequest,
-    ) -> Result<(), OperationError> {
+    ) -> Result<Option<String>, OperationError> {
         let kept = own.ancestry.leading_to(&own.current);
         refuse_uncertain(&own.uncertain, &kept, found);
-        let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(()) };
+        let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(None) };
         let mut searched = Searched::default();
         let began = Box::pin(self.search_backup(own, since, (found, &mut searched), options)).await;
         for command in pending(found) {
@@ -68,10 +70,16 @@ impl BackupService {
                 command.refuse("both copies of the cluster may have had it");
             }
         }
-        self.stores.archive_of(target)?;
-        let late = began?.map(|at| format!("the hub's backup began at {}", show_time(at)));
-        let gap = searched.gap.or(late).filter(|_| since <= self.keys_remembered_since());
-        gap.map_or(Ok(()), |it| Err(OperationError::RestoreRefused(it)))
+        let (why, is_notable) = match self.stores.archive_of(target).and(began) {
+            Err(why) => (why.to_string(), true),
+            Ok(began) => {
+                let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
+                let Some(gap) = searched.gap.or(late) else { return Ok(None) };
+                (gap, since <= self.keys_remembered_since())
+            }
+        };
+        Box::pin(self.refuse_submitted(&target.name, &own.ancestry, found)).await?;
+        Ok(is_notable.then(|| format!("{UNSEEN_REPEATS}: {why}")))
     }
 
     /// Searches the archives that the hub descends from. Returns when its backup began, if that was after `since`.
