@@ -44,6 +44,10 @@ pub struct MaintenanceStatus {
     /// The log's current time.
     #[prost(message, required, tag = "5")]
     pub now: Moment,
+    /// Index of the last snapshot that this replica has sent to another. If that one leads before the archive reaches
+    /// this index, it leaves a gap.
+    #[prost(uint64, tag = "6")]
+    pub snapshot_sent: u64,
 }
 
 impl MaintenanceStatus {
@@ -108,6 +112,7 @@ pub(super) struct Retained {
     bytes: usize,
     share: Option<Share>,
     last_command: u64,
+    pub(super) snapshot_sent: u64,
     has_changed: bool,
     /// Whether the link gate was closed at the last check.
     is_gated: bool,
@@ -343,6 +348,7 @@ impl Partition {
             last_command: self.retained.last_command,
             pending_since: headers.find(is_command).and_then(|header| header.at),
             now: self.last_at.max(self.time.at(self.node_time)).into(),
+            snapshot_sent: self.retained.snapshot_sent,
         }
     }
 

@@ -99,6 +99,7 @@ impl Partition {
     pub fn rows_for(&mut self, replica: u64) -> Result<Rows, Halt> {
         let rows = Rows::of(&self.tables)?;
         self.feed(Input::SnapshotStarted { to: ReplicaId(replica), upto: rows.applied().index })?;
+        self.retained.snapshot_sent = rows.applied().index;
         Ok(if ReplicaId(replica).is_witness() { rows.left_out() } else { rows })
     }
 

@@ -232,7 +232,7 @@ impl<'a, H: Host> Uploader<'a, H> {
                 }
                 Some(Ok(Chain::Unknown | Chain::Unbroken)) | None => {}
             }
-            let wanted = confirmed.as_ref().unwrap_or(&status).last_command;
+            let wanted = confirmed.as_ref().unwrap_or(&status).last_command.max(status.snapshot_sent);
             let progress = self.upload_through(&archive, wanted).await?;
             if let Some(confirmed) = &confirmed {
                 put_head(self.host, (&archive, self.partition.0), &progress, confirmed.now).await?;
