@@ -253,7 +253,14 @@ impl<'a, H: Host> Uploader<'a, H> {
         if !state.freezes.iter().any(|it| it == FROZEN_SUPERSEDED) && archive.superseded().await?.is_some() {
             self.host.propose(Operation::Freeze(FROZEN_SUPERSEDED.to_owned())).await?;
         }
-        descriptor(archive, state).await?;
+        if let Err(error) = descriptor(archive, state).await {
+            // Expiry leaves only the claim, which shows that this is the right store.
+            if archive.superseded().await?.is_some() && !archive.exists().await? {
+                let why = format!("its archive {} was superseded and has expired", archive.id);
+                return Err(OperationError::RestoreRefused(why));
+            }
+            return Err(error.into());
+        }
         if self.heartbeat.is_none() {
             self.host.freeze_if_stale(&state.config.url).await?;
         }

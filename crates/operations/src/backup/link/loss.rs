@@ -264,7 +264,10 @@ impl BackupService {
         let link = self.link(hub).await?;
         let Some(transfer) = link.record.transfers.iter().find(|it| it.id == id) else { return Ok(None) };
         let url = transfer.location(&link.row.url);
-        let remedy = format!("The lost requests are only in {url}, and cannot be replayed without it");
+        let remedy = format!(
+            "A replay needs archive {} in {url}. If that has expired, only the old owner's retired hub has the lost requests",
+            transfer.archive
+        );
         self.stores
             .bucket(url)?
             .open(&transfer.archive)

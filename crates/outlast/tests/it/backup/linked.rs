@@ -218,3 +218,31 @@ fn a_standby_at_a_gap_keeps_its_copy_and_resynchronises_and_retired_copies_are_p
         field(&list["hubs"], "name").iter().filter(|name| name.starts_with("orders-retired-")).count() == 1
     });
 }
+
+#[test]
+fn an_old_owner_steps_down_after_its_archive_has_expired() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let [east, west] = ["east", "west"].map(|name| start_on(&bucket, &scratch, name, &[]));
+    back_up(&east, 1, "s3://bucket");
+    let archive = own_archive(&east);
+    run(&west, "link create orders --from s3://bucket");
+    wait_until_ready(&west, "standby");
+    bucket.deny("east", &["put "]);
+    start(&east, "orders", "lost");
+    east.kill();
+    run(&west, "link failover orders --yes");
+    create(&west, "orders");
+    west.poll_json(&words("backup expire orders --dry-run"), |it| {
+        !it.to_string().contains("standby follows")
+    });
+    run(&west, &format!("backup expire orders --archive {archive} --yes"));
+
+    bucket.deny("east", &[]);
+    let east = start_on(&bucket, &scratch, "east", &[]);
+    wait_until_ready(&east, "standby");
+    let receipt =
+        west.poll_json(&words("link receipt orders"), |it| it["note"].to_string().contains("expired"));
+    assert_eq!(receipt["complete"], false);
+    run(&east, "hub undelete orders-retired-1");
+    assert_eq!(instances(&east, "orders-retired-1"), ["first", "lost"]);
+}
