@@ -53,3 +53,19 @@ fn another_node_finishes_the_restore_of_a_lost_founder() {
     cluster.poll_json(0, &words("backup restores"), |listed| listed["restores"][0]["state"] == "done");
     assert_eq!(instances(cluster.nodes[0].server(), "orders"), ["first"]);
 }
+
+#[test]
+fn a_new_replica_leaves_no_gap_in_the_backup_of_an_idle_hub() {
+    let (cluster, store) = (Cluster::of_three_with(FREQUENT), Scratch::new());
+    let server = cluster.nodes[0].server();
+    cluster.is_at_rest();
+    cluster.move_leader("0", "n1");
+    run(server, &format!("backup enable default --to {}", file_url(&store.join("store"))));
+    let before = run(server, "backup create default")["indexes"][0].as_u64().unwrap();
+    run(server, "partition rebuild default 0 --node n2 --yes");
+    server.poll_json(&words("backup verify default"), |it| it["indexes"][0].as_u64() > Some(before));
+    cluster.has_leaders();
+    cluster.move_leader("0", "n2");
+    create(server, "default");
+    assert_eq!(run(server, "backup list default")["archives"][0]["gaps"], json!([]));
+}
