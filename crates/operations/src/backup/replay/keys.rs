@@ -35,6 +35,14 @@ impl IdFormat {
     }
 }
 
+/// How a replay chooses its ids.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct IdScheme {
+    pub(super) format: IdFormat,
+    /// Whether requests lose their idempotency keys, so that the hub applies them again.
+    pub(super) replaces_keys: bool,
+}
+
 /// Where a log holds a request.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
@@ -53,11 +61,11 @@ impl Source<'_> {
     }
 
     /// The keys that the request has with a replay's id in either format.
-    pub(super) fn replay_keys(self, command: &Command) -> Vec<Key> {
+    pub(super) fn replay_keys(self, command: &Command) -> Vec<(IdFormat, Key)> {
         let mut command = command.clone();
         let key = |format| {
             *command.request_mut()? = Some(self.id(format));
-            key_of(&mut command)
+            Some((format, key_of(&mut command)?))
         };
         [IdFormat::Archive, IdFormat::Time].into_iter().filter_map(key).collect()
     }
@@ -68,28 +76,34 @@ impl Source<'_> {
 pub(super) struct Keys {
     /// The one with which this replay sends it.
     pub(super) sent: Key,
-    replayed: Vec<Key>,
+    /// Its client's, if a replay can keep that.
+    own: Option<Key>,
+    replayed: Vec<(IdFormat, Key)>,
 }
 
 impl Keys {
     pub(super) fn all(&self) -> impl Iterator<Item = Key> {
-        self.replayed.iter().copied().chain([self.sent])
+        self.replayed.iter().map(|it| it.1).chain([self.sent])
+    }
+
+    /// The key with which a replay of this scheme sends the request.
+    pub(super) fn sent_by(&self, scheme: IdScheme) -> Option<Key> {
+        let replayed = self.replayed.iter().find(|it| it.0 == scheme.format).map(|it| it.1);
+        self.own.filter(|_| !scheme.replaces_keys).or(replayed)
     }
 }
 
 /// Chooses the ids for the requests of a window, in their order.
 pub(super) struct IdAssigner {
-    format: IdFormat,
-    /// Whether requests lose their idempotency keys, so that the hub applies them again.
-    replaces_keys: bool,
+    scheme: IdScheme,
     archives: Vec<String>,
     /// The keys so far, each with the number of its last archive.
     seen: BTreeMap<Key, usize>,
 }
 
 impl IdAssigner {
-    pub(super) fn new(format: IdFormat, replaces_keys: bool) -> Self {
-        Self { format, replaces_keys, archives: Vec::new(), seen: BTreeMap::new() }
+    pub(super) fn new(scheme: IdScheme) -> Self {
+        Self { scheme, archives: Vec::new(), seen: BTreeMap::new() }
     }
 
     /// Sets the id with which a command is sent. Also returns whether it repeats an earlier command of the window.
@@ -103,19 +117,23 @@ impl IdAssigner {
             self.archives.push(source.archive.to_owned());
             self.archives.len() - 1
         });
-        let earlier = key_of(command).and_then(|key| self.seen.insert(key, archive));
+        let logged = key_of(command);
+        let earlier = logged.and_then(|key| self.seen.insert(key, archive));
         // A hub applies a key again once it has forgotten it. The receiver would take that for a retry.
         let is_reused = original == Outcome::Applied && earlier == Some(archive);
         let (replayed, mut is_repeat) = (source.replay_keys(command), earlier.is_some() && !is_reused);
-        for key in &replayed {
+        for (_, key) in &replayed {
             is_repeat |= self.seen.insert(*key, archive).is_some();
         }
-        if let Some(request) = command.request_mut()
-            && (is_reused || self.replaces_keys || request.as_ref().is_none_or(|it| it.counter > 0))
-        {
-            *request = Some(source.id(self.format));
+        let is_client_key =
+            command.request_mut().and_then(|it| it.as_ref()).is_some_and(|it| it.counter == 0);
+        let own = logged.filter(|_| is_client_key && !is_reused);
+        let mut keys = Keys { sent: Key::default(), own, replayed };
+        keys.sent = keys.sent_by(self.scheme).unwrap_or_default();
+        if let Some(request) = command.request_mut().filter(|_| own != Some(keys.sent)) {
+            *request = Some(source.id(self.scheme.format));
         }
-        (Keys { sent: key_of(command).unwrap_or_default(), replayed }, is_repeat)
+        (keys, is_repeat)
     }
 }
 
@@ -129,13 +147,17 @@ mod tests {
         Source { archive, position: "0.5", at: Timestamp::new(second, 0) }
     }
 
+    fn assigner(format: IdFormat) -> IdAssigner {
+        IdAssigner::new(IdScheme { format, replaces_keys: false })
+    }
+
     fn request() -> Command {
         Command::Purge(Purge::default())
     }
 
     #[test]
     fn an_entry_repeats_only_the_one_with_its_position_and_time() {
-        let mut ids = IdAssigner::new(IdFormat::Time, false);
+        let mut ids = assigner(IdFormat::Time);
         let sources = [at("a", 1), at("b", 1), at("c", 2)];
         assert_eq!(
             sources.map(|it| ids.assign(&mut request(), it, Outcome::Applied).1),
@@ -147,13 +169,19 @@ mod tests {
     fn a_replay_in_either_format_repeats_its_original() {
         for format in [IdFormat::Archive, IdFormat::Time] {
             let mut replayed = request();
-            let (first, _) =
-                IdAssigner::new(format, false).assign(&mut replayed, at("a", 1), Outcome::Applied);
-            let mut ids = IdAssigner::new(IdFormat::Time, false);
+            let (first, _) = assigner(format).assign(&mut replayed, at("a", 1), Outcome::Applied);
+            let mut ids = assigner(IdFormat::Time);
             let (original, _) = ids.assign(&mut request(), at("a", 1), Outcome::Applied);
             assert!(original.all().any(|it| it == first.sent), "{format:?}");
             assert!(ids.assign(&mut replayed, at("b", 2), Outcome::Applied).1, "{format:?}");
         }
+    }
+
+    /// Audit events store the start of a key.
+    #[test]
+    fn a_key_never_changes() {
+        let (keys, _) = assigner(IdFormat::Time).assign(&mut request(), at("a", 1), Outcome::Applied);
+        assert_eq!(hex::encode(&keys.sent[..5]), "e4c6a5bd8c");
     }
 
     #[test]

@@ -34,7 +34,7 @@ use self::ancestry::{Bound, Span, reach};
 use self::coverage::{Coverage, Restarted};
 pub(super) use self::coverage::{Logged, Visitor};
 use self::earlier::audit_detail;
-use self::keys::IdFormat;
+use self::keys::IdScheme;
 use self::log::HubLog;
 pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
@@ -75,12 +75,12 @@ impl BackupService {
             let (log, mut window) = Box::pin(self.window(&request, &meter)).await?;
             let other = Box::pin(self.receiver_log(&request, &target, &log)).await?;
             let own = other.as_ref().unwrap_or(&log);
-            let (kept, format) = (own.ancestry.leading_to(&own.current), self.id_format());
+            let (kept, scheme) = (own.ancestry.leading_to(&own.current), self.id_scheme(options));
             if selector.at.is_some() && selector.archive.is_none() {
                 window.extend(log.later_than(&window, if options.again { &[] } else { &kept }));
             }
             let (scan, coverage) =
-                Box::pin(self.collect((&request, format), &log, &mut window, &kept)).await?;
+                Box::pin(self.collect((&request, scheme), &log, &mut window, &kept)).await?;
             let Scan { mut found, mut spool, mut receipt, starts, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
             let through = request.until.map_or(coverage.through, |until| until.min(coverage.through));
@@ -111,7 +111,7 @@ impl BackupService {
             receipt.unknown.extend(unverified(&found));
             if !options.dry_run {
                 let attested = if options.attest_latest_disk { "; latest disk attested" } else { "" };
-                let detail = audit_detail(&receipt.archive, &found) + attested;
+                let detail = audit_detail(&receipt.archive, scheme, &found) + attested;
                 let event = audit_event(AdminOp::ReplayBackup, &target.name, &detail);
                 self.node.catalog().record_audit_event(by, event).await?;
                 let work = async move || {
@@ -210,7 +210,7 @@ impl BackupService {
     /// Reads the window. The default one grows past each restore that turns out never to have been thawed.
     async fn collect(
         &self,
-        (request, format): (&Replay, IdFormat),
+        (request, scheme): (&Replay, IdScheme),
         log: &HubLog<'_>,
         window: &mut Vec<Span>,
         kept: &[Span],
@@ -222,7 +222,7 @@ impl BackupService {
                 &window[0].archive,
                 kept.to_vec(),
                 Spool::new(self.scratch()),
-                format,
+                scheme,
             )?;
             let (mut spans, mut skipped) = (Vec::new(), Vec::new());
             let avoids_repeats = !request.options.again && request.options.into.is_none();

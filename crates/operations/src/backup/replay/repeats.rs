@@ -12,7 +12,7 @@ use procedures::OperationError;
 
 use super::ancestry::{Span, preceding};
 use super::coverage::Coverage;
-use super::keys::IdFormat;
+use super::keys::{IdFormat, IdScheme};
 use super::log::{HubLog, Uncertain};
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
@@ -46,8 +46,9 @@ impl BackupService {
         self.now().minus(KEY_LIFETIME)
     }
 
-    pub(super) fn id_format(&self) -> IdFormat {
-        IdFormat::of_cluster_version(self.node.gateway().agreed().cluster_version())
+    pub(super) fn id_scheme(&self, options: &ReplayRequest) -> IdScheme {
+        let format = IdFormat::of_cluster_version(self.node.gateway().agreed().cluster_version());
+        IdScheme { format, replaces_keys: options.again }
     }
 
     /// Settles the commands that the receiving hub has applied, and refuses those that it may have. Returns a warning if

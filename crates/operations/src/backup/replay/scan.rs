@@ -21,7 +21,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::ancestry::Span;
-use super::keys::{IdAssigner, IdFormat, Key, Keys, Source, key_of};
+use super::keys::{IdAssigner, IdScheme, Key, Keys, Source, key_of};
 use super::requests::{client_request, describe, instance_or_entity};
 use super::submit::Spool;
 use super::targets::Starts;
@@ -118,7 +118,7 @@ impl Scan {
         archive: &str,
         kept: Vec<Span>,
         spool: Spool,
-        format: IdFormat,
+        scheme: IdScheme,
     ) -> Result<Self, OperationError> {
         let parse = |text: &String| {
             let why = || format!("{text:?} is not a log position such as 3.1207");
@@ -127,7 +127,7 @@ impl Scan {
         let positions = request.options.positions.iter().map(parse).collect::<Result<_, _>>()?;
         let receipt = ReplayReceipt { archive: archive.to_owned(), ..ReplayReceipt::default() };
         Ok(Self {
-            ids: IdAssigner::new(format, request.options.again),
+            ids: IdAssigner::new(scheme),
             request,
             positions,
             kept,
@@ -296,7 +296,7 @@ impl Visitor for Tally {
                 if let Some(request) = request.filter(|_| !self.keys.is_empty()) {
                     let source = Source { archive: logged.archive, position: &request.position, at };
                     // It is the very same entry, so its outcome does not matter.
-                    for key in source.replay_keys(&command) {
+                    for (_, key) in source.replay_keys(&command) {
                         self.note(key, Outcome::Applied, Timestamp::ZERO);
                     }
                 }
