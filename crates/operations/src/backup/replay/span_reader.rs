@@ -120,10 +120,10 @@ impl SpanReader {
             }
             let state =
                 scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?.unwrap_or_default();
-            ends.intact.extend(scan.gaps.is_empty().then_some(partition));
             if lacks_thaw && scan.gaps.is_empty() && !state.freezes.iter().any(|it| it == FROZEN_RESTORED) {
                 scan.gaps.push("its hub may have accepted requests before the archive began".to_owned());
             }
+            ends.intact.extend(scan.gaps.is_empty().then_some(partition));
             ends.gaps.extend(
                 scan.gaps.iter().map(|gap| format!("archive {}, partition {partition}: {gap}", archive.id)),
             );
