@@ -217,6 +217,16 @@ impl ObjectStores {
         Ok(self.audited_locations().await?.named.clone())
     }
 
+    /// When a hub of this name has last left a location.
+    pub(in crate::backup) async fn left_at(
+        &self,
+        hub: &str,
+        url: &str,
+    ) -> Result<Option<Timestamp>, OperationError> {
+        let departures = self.audited_locations().await?.departures();
+        Ok(departures.iter().find(|it| it.hub == hub && it.url == url).map(|it| it.at))
+    }
+
     /// The catalog's hubs, each with all of its former locations.
     pub(crate) async fn hubs_with_locations(&self) -> Result<Vec<HubView>, OperationError> {
         let (mut hubs, audited) = (self.node.catalog().hubs().await?, self.audited_locations().await?);

@@ -14,6 +14,7 @@ use engine::catalog::backup::{Origin, RestoreStage};
 use engine::catalog::recovery::RecoveryJob;
 use engine::recovery::Loss;
 use engine::time::Timestamp;
+use futures_util::future::join_all;
 use procedures::OperationError;
 
 use super::ancestry::{Ancestry, Bound, Span, founding_records};
@@ -39,6 +40,8 @@ pub(in crate::backup) struct HubLog<'a> {
     is_current_apart: bool,
     /// Why the location from which the hub was restored cannot be read.
     unread_source: Option<String>,
+    /// The last archive of a hub whose backup is disabled.
+    disabled: Option<String>,
     pub(super) moves: Moves,
     /// By archive, its [predecessor](Self::predecessor). Only a gap can still change, so none is remembered.
     continuations: Mutex<BTreeMap<String, Archive>>,
@@ -73,7 +76,10 @@ impl BackupService {
         let view = hubs.iter().find(|it| it.name == name);
         let (own, origin) =
             (view.map(|it| &it.backup).filter(|it| it.is_enabled()), view.and_then(|it| it.origin.as_ref()));
-        let url = url.or(view.and_then(last_location)).unwrap_or_default().to_owned();
+        let url = match (url, view) {
+            (None, Some(view)) => Box::pin(self.last_location(view, &catalog)).await,
+            (url, _) => url.unwrap_or_default().to_owned(),
+        };
         let current = own.map_or_else(|| format!("of {name}"), |it| it.archive.clone());
         let (mut records, mut moves, mut is_apart) = (Vec::<Record>::new(), Moves::default(), own.is_none());
         if !url.is_empty() {
@@ -92,28 +98,15 @@ impl BackupService {
         }
         let is_unrecorded = records.iter().all(|it| it.archive != current);
         let former = view.filter(|_| own.is_none()).and_then(|it| continue_former(&records, it, &catalog));
+        let disabled = former.as_ref().map(|it| it.parent.clone());
         if is_unrecorded {
             records.push(Record { archive: current.clone(), ..former.unwrap_or_default() });
         }
         let writer = |archive: &str| {
-            hubs.iter().find(|it| it.backup.archive == archive).or(view.filter(|_| archive == current))
+            let is_own = archive == current || disabled.as_deref() == Some(archive);
+            hubs.iter().find(|it| it.backup.archive == archive).or(view.filter(|_| is_own))
         };
-        // A hub that was replaced while the store was down may have no record. Nor has a takeover that never ran.
-        for job in backups.restores.iter().rev().filter(|it| it.stage() == RestoreStage::Done) {
-            if let Some(old) = hubs.iter().find(|it| it.id.0 == job.replaces && it.backup.is_enabled())
-                && !(job.unarchived.is_empty() && old.origin.as_ref().is_some_and(|it| it.supersedes))
-                && records.iter().all(|it| it.archive != old.backup.archive)
-                && let Some(at) =
-                    records.iter().position(|it| writer(&it.archive).is_some_and(|it| it.id.0 == job.id))
-            {
-                records.insert(at, Record { archive: old.backup.archive.clone(), ..Record::default() });
-            }
-        }
-        for record in &mut records {
-            if let Some(hub) = writer(&record.archive).filter(|_| record.parent.is_empty()) {
-                add_parent(record, hub, recoveries);
-            }
-        }
+        complete_records(&mut records, &catalog, writer);
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
@@ -130,6 +123,7 @@ impl BackupService {
             current,
             is_current_apart: is_apart && is_unrecorded,
             unread_source,
+            disabled,
             moves,
             continuations: Mutex::default(),
             recovered: closing.map(|it| it.backup.archive.clone()).collect(),
@@ -137,6 +131,19 @@ impl BackupService {
         };
         Box::pin(log.refine_recoveries(recoveries)).await?;
         Ok(log)
+    }
+
+    /// Where a hub is backed up, or the last location that still shows its backup, or else where it was restored from.
+    async fn last_location(&self, hub: &HubView, catalog: &LocalCatalog) -> String {
+        if hub.backup.is_enabled() {
+            return hub.backup.url.clone();
+        }
+        let read = |url| tokio::time::timeout(LOCATION_WAIT, Box::pin(self.stores.histories(url, &hub.name)));
+        let reads: Vec<_> = hub.former_locations.iter().map(String::as_str).map(read).collect();
+        let has_own = |it: &Histories| it.all.iter().any(|it| last_own(&it.records, hub, catalog).is_some());
+        let last = join_all(reads).await.iter().rposition(|it| matches!(it, Ok(Ok(it)) if has_own(it)));
+        let own = last.map(|at| &hub.former_locations[at]);
+        own.or(hub.origin.as_ref().map(|it| &it.url)).cloned().unwrap_or_default()
     }
 
     /// Finds how much of these archives a hub contains that was restored from another location, which may be gone.
@@ -170,16 +177,37 @@ impl BackupService {
     }
 }
 
-/// Where a hub is backed up, was backed up last, or else was restored from.
-fn last_location(hub: &HubView) -> Option<&str> {
-    let own = Some(&hub.backup.url).filter(|it| !it.is_empty()).or(hub.former_locations.last());
-    own.or(hub.origin.as_ref().map(|it| &it.url)).map(String::as_str)
+/// Adds the archives and parents that only the catalog knows. `writer` is the hub that has written an archive.
+fn complete_records<'a>(
+    records: &mut Vec<Record>,
+    LocalCatalog { hubs, backups, recoveries, .. }: &LocalCatalog,
+    writer: impl Fn(&str) -> Option<&'a HubView>,
+) {
+    // A hub that was replaced while the store was down may have no record. Nor has a takeover that never ran.
+    for job in backups.restores.iter().rev().filter(|it| it.stage() == RestoreStage::Done) {
+        if let Some(old) = hubs.iter().find(|it| it.id.0 == job.replaces && it.backup.is_enabled())
+            && !(job.unarchived.is_empty() && old.origin.as_ref().is_some_and(|it| it.supersedes))
+            && records.iter().all(|it| it.archive != old.backup.archive)
+            && let Some(at) =
+                records.iter().position(|it| writer(&it.archive).is_some_and(|it| it.id.0 == job.id))
+        {
+            records.insert(at, Record { archive: old.backup.archive.clone(), ..Record::default() });
+        }
+    }
+    for record in records {
+        if let Some(hub) = writer(&record.archive).filter(|_| record.parent.is_empty()) {
+            add_parent(record, hub, recoveries);
+        }
+    }
 }
 
-/// The record of the last archive that this very hub has written. A copy of its cluster writes those of its forks.
+/// The last archive of a hub whose backup is disabled. Only a copy of its cluster writes a later generation, or the
+/// archive of another fork.
 fn last_own<'a>(records: &'a [Record], hub: &HubView, catalog: &LocalCatalog) -> Option<&'a Record> {
-    let is_of_copy =
-        |it: &Record| !it.last_commands.is_empty() && !catalog.backups.branches.contains(&it.archive);
+    let is_of_copy = |it: &Record| {
+        (1..=it.generation).contains(&hub.backup.generation)
+            || (!it.last_commands.is_empty() && !catalog.backups.branches.contains(&it.archive))
+    };
     records.iter().rfind(|it| catalog.is_of(it, hub) && !is_of_copy(it))
 }
 
@@ -251,6 +279,15 @@ impl HubLog<'_> {
                  or add --again to risk repeating requests"
             )
         })
+    }
+
+    /// The last archive of a hub whose backup is disabled, and since when only a copy of its cluster can write to it.
+    pub(super) async fn disabled_since(
+        &self,
+        hub: &str,
+    ) -> Result<Option<(&str, Timestamp)>, OperationError> {
+        let Some(archive) = &self.disabled else { return Ok(None) };
+        Ok(self.service.stores.left_at(hub, self.location(archive)).await?.map(|at| (&**archive, at)))
     }
 
     fn location(&self, archive: &str) -> &str {

@@ -62,6 +62,12 @@ impl BackupService {
     ) -> Result<Option<String>, OperationError> {
         let kept = own.ancestry.leading_to(&own.current);
         refuse_uncertain(&own.uncertain, &kept, found);
+        if let Some((archive, disabled)) = own.disabled_since(&target.name).await? {
+            let later = found.iter_mut().filter(|it| it.archive == archive && it.at > disabled);
+            later.for_each(|it| {
+                it.refuse("the hub had left this archive, so a copy of its cluster may have accepted it")
+            });
+        }
         let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(None) };
         let mut searched = Searched::default();
         let began = Box::pin(self.search_backup(own, since, (found, &mut searched), options)).await;

@@ -149,6 +149,25 @@ fn the_running_copy_can_replay_what_only_the_frozen_one_accepted() {
 }
 
 #[test]
+fn a_clone_without_a_backup_does_not_take_the_originals_later_requests_for_its_own() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", &[]);
+    let first = back_up(&server, 1, "s3://bucket");
+    start(&server, "orders", "shared");
+    create(&server, "orders");
+    copy(&server, &scratch, "clone");
+    bucket.deny("clone", &[""]);
+    let clone = start_on(&bucket, &scratch, "clone", &[]);
+    run(&clone, "backup disable orders --yes");
+    start(&server, "orders", "original");
+    create(&server, "orders");
+
+    bucket.deny("clone", &["put "]);
+    let replay = format!("backup replay orders --since {first} --from s3://bucket --dry-run");
+    assert_eq!(outcomes(&run(&clone, &replay)), ["shared present", "original refused"]);
+}
+
+#[test]
 fn the_warning_of_a_reused_name_follows_the_owner_to_its_own_location() {
     let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     let (other, second) =

@@ -347,11 +347,19 @@ fn a_repeated_replay_refuses_what_a_hub_without_a_backup_may_have_applied() {
 
 #[test]
 fn a_hub_whose_backup_is_disabled_does_not_get_its_own_requests_again() {
-    let BackedUp { server, store, first, scratch: _scratch } = BackedUp::start(1, FREQUENT);
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let (server, url) = (start_on(&bucket, &scratch, "node", &[]), file_url(&scratch.join("store")));
+    let first = back_up(&server, 1, &url);
     start(&server, "orders", "own");
     create(&server, "orders");
+    let own =
+        format!("backup replay orders --since {first} --from {url} --until {}", create(&server, "orders"));
+    run(&server, "backup enable orders --to s3://bucket");
+    create(&server, "orders");
     run(&server, "backup disable orders --yes");
-    let replay = format!("backup replay orders --since {first} --from {} --dry-run", file_url(&store));
+    let replay = format!("{own} --dry-run");
+    assert_eq!(field(&run(&server, &replay)["commands"], "outcome"), ["present"]);
+    bucket.deny("node", &[""]);
     assert_eq!(field(&run(&server, &replay)["commands"], "outcome"), ["present"]);
 }
 
