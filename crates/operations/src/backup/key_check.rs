@@ -30,6 +30,7 @@ const INTERVALS: u32 = 12;
 const STORE_WAIT: Duration = Duration::from_secs(2);
 const REPAIR_WAIT: Duration = Duration::from_secs(30);
 const NODE_WAIT: Duration = Duration::from_secs(1);
+const LAYOUT_WAIT: Duration = Duration::from_secs(10);
 const KEY_IDS: NodeCall<(), Vec<String>> = NodeCall::json(Service::BackupKeys);
 
 /// A node that cannot read its key file must not pass for one without a key.
@@ -122,7 +123,11 @@ impl ObjectStores {
         let end = async {
             let event = audit_event(AdminOp::EndBackupEncryption, "*", url);
             self.node.catalog().record_audit_event(by, event).await?;
-            set_encryption(&self.node, false).await
+            set_encryption(&self.node, false).await?;
+            // Uploads go by the published layout.
+            let mut watch = self.node.catalog().watch();
+            drop(tokio::time::timeout(LAYOUT_WAIT, watch.wait_for(|it| allow_plaintext(it).is_ok())).await);
+            Ok::<_, OperationError>(())
         };
         let warning = match Box::pin(end).await {
             Ok(()) => {

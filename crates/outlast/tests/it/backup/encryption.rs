@@ -97,9 +97,9 @@ fn encryption_outlasts_the_key_records_and_the_setting_until_an_operator_ends_it
             .contains("encryption of backups ends")
     );
     assert!(run(&server, &enable)["warnings"].to_string().contains("no longer encrypted"));
+    create(&server, "orders");
     assert!(run(&server, "audit list").to_string().contains("end-backup-encryption"));
     wait_for_problem(&server, &Value::Null);
-    create(&server, "orders");
     assert_eq!(run(&server, "backup verify orders")["instances"], 2);
 }
 
