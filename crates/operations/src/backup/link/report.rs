@@ -240,11 +240,14 @@ impl BackupService {
         let reports = self.call_stagers_within(row, record, Task::Status(()), wait).await;
         let (cut, mut errors) = (best_cut(&reports), reports.values().filter_map(|it| recorded(&it.error)));
         let held = cut.clone().or_else(|| Some(best_copy(&reports)?.1));
+        // The copy of an idle hub stays current without the key, but could not follow the writes of a switchover.
+        let keyless = self.stores.check_encryption(&self.node.catalog().cached()).err();
+        let keyless = keyless.map(|why| warning(&codes::BACKUP_KEY, why.to_string()));
         StandbyView {
             through: held.map(|cut| cut.complete_through()),
             indexes: cut.map(|cut| cut.indexes).unwrap_or_default(),
-            is_following: reports.values().any(Report::is_following),
-            problem: errors.find(|it| it.code != codes::NO_RESTORE_POINT.id),
+            is_following: keyless.is_none() && reports.values().any(Report::is_following),
+            problem: keyless.or_else(|| errors.find(|it| it.code != codes::NO_RESTORE_POINT.id)),
             download: reports.values().map(|report| report.transferred).find(|it| it.total > 0),
             seen: None,
         }

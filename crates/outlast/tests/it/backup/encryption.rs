@@ -114,6 +114,9 @@ fn a_standby_without_the_key_reports_that_before_it_is_promoted() {
     standby.stop();
     let standby = Server::start_with(&scratch.join("standby"), FREQUENT);
     until_it_is(|| standby.status()["warnings"].to_string(), |it| it.contains("OL-6040"));
+    let link = standby.poll_json(&words("link status orders"), |it| it["complete_through"].is_string());
+    assert_eq!([&link["state"], &link["problem"]["code"]], ["syncing", "OL-6040"]);
+    refused(&standby, "link switchover orders --yes", "encryption_key_file");
 }
 
 #[test]
