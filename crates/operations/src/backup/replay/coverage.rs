@@ -164,7 +164,7 @@ impl HubLog<'_> {
         later.find(|it| it.cause() != Cause::Abandoned).is_some_and(|it| it.cause().is_transfer())
     }
 
-    fn writer(&self, archive: &str) -> Option<&HubView> {
+    pub(super) fn writer(&self, archive: &str) -> Option<&HubView> {
         self.hubs.iter().find(|it| it.backup.is_enabled() && it.backup.archive == archive)
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use archive::show_time;
 use engine::catalog::{AdminOp, AuditEventView, Outcome};
+use engine::time::Timestamp;
 use node::catalog::access::TEXT_CHARS_MAX;
 use procedures::OperationError;
 
@@ -99,15 +100,16 @@ impl<'a> Submitted<'a> {
 }
 
 impl BackupService {
+    /// Visits the replays into `hub`, and those into any hub before `inherited`.
     async fn for_each_replay(
         &self,
-        hub: &str,
+        (hub, inherited): (&str, Option<Timestamp>),
         mut visit: impl FnMut(&AuditEventView, &Submitted<'_>) + Send,
     ) -> Result<(), OperationError> {
         let verb = AdminOp::ReplayBackup.rules().verb;
         let visit = |event: &AuditEventView| {
             if event.verb == verb
-                && event.on == hub
+                && (event.on == hub || inherited.is_some_and(|it| event.at < it))
                 && event.outcome == Outcome::Done
                 && let Some(submitted) = Submitted::parse(&event.detail)
             {
@@ -118,10 +120,10 @@ impl BackupService {
     }
 
     /// Refuses the pending commands that an earlier replay may have submitted to `hub`, unless the hub would take them
-    /// for retries.
+    /// for retries. Until `inherited`, it may have been a hub of another name.
     pub(super) async fn refuse_submitted(
         &self,
-        hub: &str,
+        (hub, inherited): (&str, Option<Timestamp>),
         ancestry: &Ancestry,
         found: &mut [Found],
     ) -> Result<(), OperationError> {
@@ -138,27 +140,29 @@ impl BackupService {
                 }
             }
         };
-        self.for_each_replay(hub, visit).await
+        self.for_each_replay((hub, inherited), visit).await
     }
 
-    /// A warning if `hub` may take pending commands for retries of a recent replay.
+    /// A warning if `hub` may take pending commands for retries of an earlier replay. Only later requests make it
+    /// forget a key, so no age rules that out.
     pub(super) async fn retry_warning(
         &self,
         hub: &str,
         ancestry: &Ancestry,
         found: &[Found],
     ) -> Result<Option<String>, OperationError> {
-        let (remembered, mut retries) = (self.keys_remembered_since(), BTreeSet::new());
+        let mut retries = BTreeSet::new();
         let visit = |replay: &AuditEventView, submitted: &Submitted<'_>| {
             let is_retry = |it: &&Found| submitted.has_same_key(it) && submitted.may_include(it, ancestry);
-            let pending = found.iter().filter(|it| it.is_pending() && replay.at > remembered);
+            let pending =
+                found.iter().filter(|it| it.is_pending() && (submitted.keys.is_some() || it.at < replay.at));
             retries.extend(pending.filter(is_retry).map(|it| it.keys.sent));
         };
-        self.for_each_replay(hub, visit).await?;
+        self.for_each_replay((hub, None), visit).await?;
         Ok((!retries.is_empty()).then(|| {
             format!(
-                "up to {} of these commands were sent by a replay in the last ten minutes. The hub repeats its answer \
-                 to those, and does not apply them again until that time has passed",
+                "an earlier replay sent up to {} of these commands with the same ids. The hub repeats its answer to \
+                 those, and does not apply them again for ten minutes, or longer if their partition is idle",
                 retries.len()
             )
         }))
@@ -169,7 +173,6 @@ impl BackupService {
 mod tests {
     use archive::stage::salvage::Outcome::Applied;
     use engine::partition::command::{Command, Purge, RequestId};
-    use engine::time::Timestamp;
 
     use super::super::keys::{IdAssigner, Source};
     use super::*;

@@ -91,10 +91,16 @@ impl BackupService {
                     .extend(coverage.caveats.into_iter().flat_map(|it| it.at(at, false).clock_warnings()));
             }
             found.sort_by_key(|it| it.at);
-            receipt.warnings.extend(match options.again {
-                true => Box::pin(self.retry_warning(&target.name, &own.ancestry, &found)).await?,
-                false => Box::pin(self.mark_repeats(own, &target, &mut found, options)).await?,
-            });
+            if !options.again {
+                receipt
+                    .warnings
+                    .extend(Box::pin(self.mark_repeats(own, &target, &mut found, options)).await?);
+            }
+            if options.again || !target.backup.is_enabled() {
+                receipt
+                    .warnings
+                    .extend(Box::pin(self.retry_warning(&target.name, &own.ancestry, &found)).await?);
+            }
             if !options.allow_newer_targets {
                 Box::pin(starts.refuse_newer_targets(&hub, &mut found)).await?;
             }

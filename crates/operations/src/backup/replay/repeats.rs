@@ -77,15 +77,23 @@ impl BackupService {
                 command.refuse("both copies of the cluster may have had it");
             }
         }
+        // A restored hub may have the effects of a replay into its source, from a time that the search has missed.
+        let missed = match (&began, &searched.gap) {
+            (Ok(began), None) => began.map(|at| at.min(target.created)),
+            _ => Some(target.created),
+        };
+        let inherited = missed.filter(|_| target.origin.is_some());
         let (why, is_notable) = match self.stores.archive_of(target).and(began) {
-            Err(why) => (why.to_string(), true),
+            Err(why) => {
+                (searched.gap.map_or_else(|| why.to_string(), |gap| format!("{why}; also, {gap}")), true)
+            }
             Ok(began) => {
                 let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
                 let Some(gap) = searched.gap.or(late) else { return Ok(None) };
                 (gap, since <= self.keys_remembered_since())
             }
         };
-        Box::pin(self.refuse_submitted(&target.name, &own.ancestry, found)).await?;
+        Box::pin(self.refuse_submitted((&target.name, inherited), &own.ancestry, found)).await?;
         Ok(is_notable.then(|| format!("{UNSEEN_REPEATS}: {why}")))
     }
 
@@ -122,8 +130,11 @@ impl BackupService {
         options: &ReplayRequest,
     ) -> Result<Coverage, OperationError> {
         let keys = commands.iter().flat_map(|it| it.keys.all()).map(|key| (key, None)).collect();
+        // A hub without a backup has no current archive to lack.
+        let exists = |it: &&Span| it.archive != own.current || own.writer(&it.archive).is_some();
+        let spans = Vec::from_iter(spans.iter().filter(exists).cloned());
         let (Tally { keys, attempts, .. }, coverage) =
-            own.read(spans, None, Tally { keys, ..Tally::default() }).await?;
+            own.read(&spans, None, Tally { keys, ..Tally::default() }).await?;
         let remembered = self.keys_remembered_since();
         for command in commands {
             command.listed.outcome = match command.keys.all().filter_map(|it| *keys.get(&it)?).min() {

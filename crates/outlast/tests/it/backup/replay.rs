@@ -332,6 +332,7 @@ fn a_repeated_replay_refuses_what_a_hub_without_a_backup_may_have_applied() {
     run(&server, "hub create other --partitions 1");
     let replay = format!("backup replay orders --since {first} --into other");
     run(&server, &format!("{replay} --instance early --yes"));
+    run(&server, &format!("{replay} --instance early --again --yes"));
     clocks::set_clock(&scratch, "+3600");
     create(&server, "orders");
 
@@ -343,6 +344,16 @@ fn a_repeated_replay_refuses_what_a_hub_without_a_backup_may_have_applied() {
         (field(&again, "id"), field(&again, "outcome")),
         (vec!["early".into()], vec!["pending".into()])
     );
+    let warnings = run(&server, &format!("{replay} {options} --dry-run"))["warnings"].to_string();
+    assert!(warnings.contains("longer if their partition is idle"), "{warnings}");
+
+    run(&server, "backup enable other --to s3://bucket");
+    create(&server, "other");
+    run(&server, "hub restore other --as copy --no-preview --yes");
+    let commands =
+        run(&server, &format!("backup replay orders --since {first} --into copy --dry-run"))["commands"]
+            .take();
+    assert_eq!([&commands[0]["outcome"], &commands[1]["outcome"]], ["refused", "pending"]);
 }
 
 #[test]
@@ -372,6 +383,14 @@ fn a_replay_into_another_hub_says_when_it_has_no_effect() {
     refused(&server, &format!("backup replay orders --archive {archive} --into other --yes"), "add --since");
     let again = format!("backup replay orders --since {first} --into other --again --yes");
     let is_warned = || run(&server, &again)["warnings"].to_string().contains("does not apply them again");
+    assert_eq!([is_warned(), is_warned()], [false, true]);
+    // It would use the client's key, which the hub has not seen.
+    let plain = format!("backup replay orders --since {first} --into other --dry-run");
+    assert_eq!(field(&run(&server, &plain)["commands"], "outcome"), ["refused"]);
+
+    run(&server, "hub create third --partitions 1");
+    let plain = format!("backup replay orders --since {first} --into third --yes");
+    let is_warned = || run(&server, &plain)["warnings"].to_string().contains("does not apply them again");
     assert_eq!([is_warned(), is_warned()], [false, true]);
 }
 
