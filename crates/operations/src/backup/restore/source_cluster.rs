@@ -84,15 +84,19 @@ impl<'a> Owners<'a> {
         left_out
     }
 
-    /// Whether a cluster owned a hub, and had not been restored as a whole elsewhere.
+    /// Whether a cluster owned a hub, and had not been restored as a whole elsewhere. Its deleted hubs do not count once
+    /// it has handed another one over.
     fn is_live(&self, cluster: &str) -> bool {
-        let all = Vec::from_iter(self.histories.iter().map(|it| self.records(it)));
-        let is_succeeded = all.iter().any(|records| {
-            let next =
-                records.iter().rposition(|it| it.cluster == cluster).and_then(|it| records.get(it + 1));
-            next.is_some_and(|it| it.cause() == Cause::ClusterRestored)
-        });
-        !is_succeeded && all.iter().any(|it| it.last().is_some_and(|it| it.cluster == cluster))
+        let (mut own, mut successors) = (Vec::new(), Vec::new());
+        for records in self.histories.iter().map(|it| self.records(it)) {
+            let Some(last) = records.iter().rposition(|it| it.cluster == cluster) else { continue };
+            match records.get(last + 1) {
+                Some(next) => successors.push(next.cause()),
+                None => own.push(records[last].cause()),
+            }
+        }
+        !successors.contains(&Cause::ClusterRestored)
+            && own.iter().any(|it| *it != Cause::Deleted || successors.is_empty())
     }
 
     /// The clusters that the request may mean. For a time before its own, a named cluster means its predecessor.
