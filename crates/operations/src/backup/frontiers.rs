@@ -8,7 +8,7 @@ use archive::frontier::{Frontier, Mark};
 use archive::{Archive, frame};
 use engine::catalog::backup::BACKUP_SINCE;
 use engine::id::NodeId;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use node::Node;
 use node::catalog::catalog_cache::replace;
 use peers::node_calls::{NodeCall, Service};
@@ -32,6 +32,9 @@ struct Exchange {
     archive: String,
     #[prost(message, required, tag = "2")]
     frontier: Frontier,
+    /// Whether the node saves its marks before it answers.
+    #[prost(bool, tag = "3")]
+    saves: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -48,6 +51,8 @@ pub(super) struct Frontiers {
     /// Those of the previous process.
     saved: BTreeMap<String, Frontier>,
     changed: Notify,
+    /// Held from reading the marks until their file is written.
+    saving: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Frontiers {
@@ -98,8 +103,8 @@ impl ObjectStores {
         partition: u32,
         mark: &Mark,
     ) -> (Frontier, Vec<NodeId>) {
-        let request =
-            Exchange { archive: archive.id.clone(), frontier: self.note_mark(archive, partition, mark) };
+        let frontier = self.note_mark(archive, partition, mark);
+        let request = Exchange { archive: archive.id.clone(), frontier, saves: false };
         let replies = self.send_marks(&request, &[]).await;
         let frontier = self.update_frontier(&archive.id, archive.partitions, &|own| {
             replies.values().for_each(|it| own.absorb(it));
@@ -122,38 +127,55 @@ impl ObjectStores {
         self.update_frontier(&archive.id, archive.partitions, &|it| it.absorb(&recalled));
     }
 
+    async fn write_marks(&self) {
+        let layout = self.node.catalog().cached();
+        if layout.nodes.len() < 2 {
+            return;
+        }
+        let saving = Arc::clone(&self.frontiers.saving).lock_owned().await;
+        let mut frontiers = self.frontiers.saved.clone();
+        for (archive, (live, _)) in &*self.frontiers.live.lock().unwrap_or_else(PoisonError::into_inner) {
+            let frontier = frontiers.entry(archive.clone()).or_insert_with(|| live.clone());
+            frontier.absorb(live);
+            frontier.origin = live.origin;
+        }
+        frontiers.retain(|archive, _| layout.hubs.iter().any(|it| it.backup.archive == *archive));
+        let bytes = frame::seal(FILE, BACKUP_SINCE, &Saved { frontiers }.encode_to_vec());
+        let (disk, path) =
+            (Arc::clone(&self.node.platform().disk), self.node.config().node.data_dir.join(FILE));
+        let write = move || {
+            let _saving = saving;
+            replace(&*disk, &path, &bytes)
+        };
+        if let Ok(Err(why)) = tokio::task::spawn_blocking(write).await {
+            tracing::debug!(%why, "the backup marks are not saved");
+        }
+    }
+
     /// Saves the marks after each change. No upload waits for that. Never returns.
     pub(super) async fn save_marks(&self) {
         loop {
             self.frontiers.changed.notified().await;
-            let layout = self.node.catalog().cached();
-            if layout.nodes.len() < 2 {
-                continue;
-            }
-            let mut frontiers = self.frontiers.saved.clone();
-            for (archive, (live, _)) in &*self.frontiers.live.lock().unwrap_or_else(PoisonError::into_inner) {
-                let frontier = frontiers.entry(archive.clone()).or_insert_with(|| live.clone());
-                frontier.absorb(live);
-                frontier.origin = live.origin;
-            }
-            frontiers.retain(|archive, _| layout.hubs.iter().any(|it| it.backup.archive == *archive));
-            let bytes = frame::seal(FILE, BACKUP_SINCE, &Saved { frontiers }.encode_to_vec());
-            let (disk, path) =
-                (Arc::clone(&self.node.platform().disk), self.node.config().node.data_dir.join(FILE));
-            if let Ok(Err(why)) = tokio::task::spawn_blocking(move || replace(&*disk, &path, &bytes)).await {
-                tracing::debug!(%why, "the backup marks are not saved");
-            }
+            self.write_marks().await;
             tokio::time::sleep(SAVE_PAUSE).await;
         }
     }
 
+    /// Has the connected nodes save their marks now. A survivor with older ones would hide the newest restore point.
+    pub(super) async fn save_marks_everywhere(&self) {
+        let request = Exchange { saves: true, ..Exchange::default() };
+        let own = tokio::time::timeout(NODE_WAIT, self.write_marks());
+        drop(join(own, self.send_marks(&request, &[])).await);
+    }
+
     /// Answers other nodes. Never returns.
     pub(super) async fn serve_marks(&self) {
-        let answer = |Exchange { archive, frontier }: Exchange| {
-            let partitions = u32::try_from(frontier.marks.len()).ok();
-            std::future::ready(
-                partitions.map(|count| self.update_frontier(&archive, count, &|it| it.absorb(&frontier))),
-            )
+        let answer = |Exchange { archive, frontier, saves }: Exchange| async move {
+            let partitions = u32::try_from(frontier.marks.len()).ok()?;
+            if saves {
+                self.write_marks().await;
+            }
+            Some(self.update_frontier(&archive, partitions, &|it| it.absorb(&frontier)))
         };
         CALL.serve(self.node.gateway(), answer).await;
     }

@@ -149,6 +149,7 @@ impl BackupService {
             }
             self.stores.publish_catalog(Some(&view.backup.url)).await?;
             let cut = Timeline::load(&archive).await?.cut(None).await?;
+            self.stores.save_marks_everywhere().await;
             match cut.points.iter().zip(acknowledged).position(|(point, index)| point.index < index) {
                 Some(partition) => Err(Error::Inconsistent(format!(
                     "the store lacks entries that partition {partition} has uploaded"
