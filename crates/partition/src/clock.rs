@@ -111,10 +111,10 @@ impl StampClock {
 
     /// Takes the next timestamp.
     pub fn now(&mut self) -> Timestamp {
-        let monotonic = self.clock.monotonic();
+        // In the other order, a pause between the two readings would put the next stamps in the future.
+        let (wall, monotonic) = (self.clock.wall(), self.clock.monotonic());
         let passed = monotonic.saturating_sub(self.last_monotonic);
         let expected = self.last_wall + passed;
-        let wall = self.clock.wall();
         let agreed = self.agreed.at(monotonic).filter(|agreed| wall.abs_diff(*agreed) > AGREES);
         let wall = agreed.unwrap_or(wall);
         let stamp = if wall > expected + JUMP_MAX {
@@ -264,5 +264,32 @@ mod tests {
         clock.jump_wall(NOW + HOUR);
         clock.advance(Duration::from_secs(10));
         assert_eq!((stamps.correct(), stamps.now()), (false, timestamp(NOW + Duration::from_secs(11))));
+    }
+
+    /// A thread that loses its CPU after the next reading of either clock.
+    #[derive(Debug, Default)]
+    struct Preempted {
+        micros: AtomicU64,
+        pause: AtomicU64,
+    }
+
+    impl Clock for Preempted {
+        fn wall(&self) -> Duration {
+            self.monotonic()
+        }
+
+        fn monotonic(&self) -> Duration {
+            let pause = self.pause.swap(0, Ordering::Relaxed);
+            Duration::from_micros(self.micros.fetch_add(pause, Ordering::Relaxed))
+        }
+    }
+
+    #[test]
+    fn a_pause_between_the_readings_puts_no_stamp_in_the_future() {
+        let clock = Arc::new(Preempted::default());
+        let mut stamps = StampClock::new(Arc::<Preempted>::clone(&clock), AgreedTime::default());
+        clock.pause.store(5_000, Ordering::Relaxed);
+        stamps.now();
+        assert_eq!(stamps.now(), timestamp(clock.wall()));
     }
 }
