@@ -67,5 +67,5 @@ fn a_former_archive_that_another_copy_has_ended_is_a_gap() {
     let former = &copy.work(21).upload().archive;
     assert!(wait(is_continuation(former, &leader.archive)).unwrap());
     let (_, gaps) = scan(&leader.archive, slice::from_ref(former));
-    assert!(matches!(&gaps[..], [gap] if gap.contains("does not continue the archive")), "{gaps:?}");
+    assert!(matches!(&gaps[..], [gap] if gap.contains("does not continue its earlier")), "{gaps:?}");
 }
