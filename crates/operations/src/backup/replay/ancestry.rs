@@ -163,9 +163,17 @@ impl Ancestry {
 
     /// All that `current` has and one of the `branches` lacks.
     ///
-    /// A branch may hold a replay of any request that it lacks. One without a common ancestor adds nothing.
-    pub(super) fn since_branching(&self, current: &str, branches: &BTreeSet<&str>) -> Vec<Span> {
-        let related = branches.iter().filter(|it| self.root(it) == self.root(current));
+    /// A branch may hold a replay of any request that it lacks. One without a common ancestor counts only if it has
+    /// the same hub name and is not its own root: a restore of a deleted hub rolls back the re-created one.
+    pub(super) fn since_branching(
+        &self,
+        current: &str,
+        branches: &BTreeSet<&str>,
+        is_same_name: bool,
+    ) -> Vec<Span> {
+        let related = branches
+            .iter()
+            .filter(|it| self.root(it) == self.root(current) || (is_same_name && self.root(it) != **it));
         let branches = Vec::from_iter(related.map(|it| self.leading_to(it)));
         let mut spans = self.leading_to(current);
         for span in &mut spans {
@@ -307,15 +315,18 @@ mod tests {
 
     #[test]
     fn a_search_for_repeats_starts_where_the_branches_part() {
-        let ancestry = Ancestry(vec![restored("a", "", 0), restored("b", "a", 10), restored("c", "a", 20)]);
+        let mut ancestry =
+            Ancestry(vec![restored("a", "", 0), restored("b", "a", 10), restored("c", "a", 20)]);
+        ancestry.0.push(restored("revived", "deleted", 5));
         let recent = [Span::rest("c", Bound::at(&restored("", "c", 30).cut))];
         for (branch, expected) in [
             ("b", vec![("a", 10, 20), ("c", 0, 30)]),
             ("a", vec![("c", 0, 30)]),
             ("c", vec![]),
             ("unrelated", vec![]),
+            ("revived", vec![("a", 0, 20), ("c", 0, 30)]),
         ] {
-            let older = preceding(ancestry.since_branching("c", &[branch].into()), &recent);
+            let older = preceding(ancestry.since_branching("c", &[branch].into(), true), &recent);
             assert_eq!(ranges(&older, 0), expected);
         }
     }

@@ -109,7 +109,8 @@ impl BackupService {
         searched.add(Box::pin(self.mark_seen(own, &recent, pending(found), options)).await?);
         // The older spans come separately, so that a former store that fails takes nothing from the result so far.
         let branches = found.iter().filter(|it| it.is_pending()).map(|it| it.archive.as_str()).collect();
-        let older = preceding(own.ancestry.since_branching(&own.current, &branches), &recent);
+        let older =
+            preceding(own.ancestry.since_branching(&own.current, &branches, options.into.is_none()), &recent);
         searched.add(Box::pin(self.mark_seen(own, &older, pending(found), options)).await?);
         // Only the state before a request shows that it was a retry, whose original may be a little older.
         let unverified =
