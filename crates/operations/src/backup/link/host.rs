@@ -253,6 +253,11 @@ impl Host for NodeHost<'_> {
     async fn follow(&self, record: &Record, is_final: bool) -> Result<Option<StandbyCut>, Failure> {
         let task = if is_final { Task::Finish(()) } else { Task::Follow(()) };
         let mut reports = self.service.call_stagers(&self.link.row, record, task).await;
+        if !is_final {
+            // The heartbeat tells the owner, even while its hub is idle.
+            let layout = self.service.node.catalog().cached();
+            self.service.stores.check_encryption(&layout).map_err(OperationError::from)?;
+        }
         let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
         // The owner's first snapshot is still being uploaded.
         let error = error.filter(|error| is_final || error.code() != &codes::NO_RESTORE_POINT);

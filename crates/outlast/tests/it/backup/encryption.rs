@@ -107,16 +107,23 @@ fn encryption_outlasts_the_key_records_and_the_setting_until_an_operator_ends_it
 fn a_standby_without_the_key_reports_that_before_it_is_promoted() {
     let scratch = Scratch::new();
     let keyed = settings([key_file(&scratch.join("keys"), "a")]);
-    let BackedUp { server: _owner, store, scratch: _node, .. } = BackedUp::start(1, keyed);
+    let BackedUp { server: owner, store, scratch: _node, .. } = BackedUp::start(1, keyed);
     let mut standby = Server::start_with(&scratch.join("standby"), keyed);
     run(&standby, &format!("link create orders --from {}", file_url(&store)));
     linked::wait_until_ready(&standby, "standby");
     standby.stop();
-    let standby = Server::start_with(&scratch.join("standby"), FREQUENT);
+    let mut standby = Server::start_with(&scratch.join("standby"), FREQUENT);
     until_it_is(|| standby.status()["warnings"].to_string(), |it| it.contains("OL-6040"));
     let link = standby.poll_json(&words("link status orders"), |it| it["complete_through"].is_string());
     assert_eq!([&link["state"], &link["problem"]["code"]], ["syncing", "OL-6040"]);
     refused(&standby, "link switchover orders --yes", "encryption_key_file");
+    let link = owner.poll_json(&words("link status orders"), |it| it["problem"]["code"] == "OL-6040");
+    assert_eq!(link["state"], "syncing");
+
+    standby.stop();
+    let standby = Server::start_with(&scratch.join("standby"), keyed);
+    linked::wait_until_ready(&standby, "standby");
+    linked::wait_until_ready(&owner, "owner");
 }
 
 #[test]
