@@ -26,7 +26,10 @@ impl World {
                 Topology::Replicated => {
                     self.owner.nodes.iter().all(|it| it.process.is_none() || votes(&it.name))
                 }
-                Topology::SingleCopy | Topology::Standalone => replicas.len() == 1 && voters.len() == 1,
+                // During a move, the placement names the new replica while the old one still votes.
+                Topology::SingleCopy | Topology::Standalone => {
+                    matches!((replicas, voters), ([placed], [voter]) if placed["replica"] == *voter)
+                }
             }
         };
         let client = self.owner.client();
