@@ -15,11 +15,12 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use ingress::unread::Unread;
 use runtime::auth::PROBE_HEADER;
-use runtime::observe::codes;
+use runtime::observe::codes::{self, Code};
 
 use super::problem::Problem;
 use super::{App, extract, functions, openapi, permits, ui};
 
+const ASK_A_MEMBER: &str = "Send the request to a current node of the cluster. `outlast explain OL-5017` says what to do with this one.";
 const HEADERS: [(HeaderName, &str); 6] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (
@@ -63,13 +64,26 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
 }
 
 /// Ends an admin request's wait for a group in declared quorum loss. The Durable Functions API waits as SDK calls do.
-pub(super) async fn fail_fast(request: Request, next: Next) -> Response {
+///
+/// A removed node never regains a quorum, so its errors say that instead of advising a recovery.
+pub(super) async fn fail_fast(State(app): State<App>, request: Request, next: Next) -> Response {
     /// Lets a node that was started just now connect.
     const GRACE: Duration = Duration::from_secs(1);
     if request.uri().path().starts_with(functions::BASE) {
         return next.run(request).await;
     }
-    peers::fail_fast::around(GRACE, next.run(request)).await
+    let response = peers::fail_fast::around(GRACE, next.run(request)).await;
+    match response.extensions().get::<&'static Code>() {
+        // The code stays the same, because callers retry on it.
+        Some(code) if [&codes::UNAVAILABLE, &codes::NOT_SERVING].contains(code) && app.api.is_removed() => {
+            let detail = format!(
+                "this node was removed from its cluster ({}); nothing was changed",
+                codes::PEER_REMOVED
+            );
+            Problem::new(code, detail).with_next(ASK_A_MEMBER).into_response()
+        }
+        Some(_) | None => response,
+    }
 }
 
 /// Rejects a query or body that the handler would ignore, so a misplaced `dry_run` never runs for real.

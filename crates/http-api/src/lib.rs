@@ -208,7 +208,7 @@ pub fn router(
         })
         .layer(DefaultBodyLimit::max(settings.body_bytes_max))
         .layer(from_fn_with_state(app.clone(), queued::middleware))
-        .layer(from_fn(guard::fail_fast))
+        .layer(from_fn_with_state(app.clone(), guard::fail_fast))
         .layer(from_fn(guard::response_budget))
         .layer(from_fn(guard::reject_unused_input))
         .layer(from_fn_with_state(app.clone(), guard::reject_announced_size))

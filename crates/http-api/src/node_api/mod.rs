@@ -147,7 +147,12 @@ impl NodeApi {
 
     /// Whether the node holds its node lease and is still a member.
     pub(crate) fn serves(&self) -> bool {
-        self.node.get().is_none_or(|node| node.serves() && !node.gateway().is_removed())
+        self.node.get().is_none_or(|node| node.serves()) && !self.is_removed()
+    }
+
+    /// Whether the node was permanently removed from its cluster.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.node.get().is_some_and(|node| node.gateway().is_removed())
     }
 
     /// The node's clock.

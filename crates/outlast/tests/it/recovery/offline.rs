@@ -217,6 +217,10 @@ fn stale_catalog_keeps_updates_known_to_a_survivor_on_another_machine() {
     nodes.kill(&["north", "south"]);
     nodes.serve("west", "");
     nodes.await_expulsion("west");
+    for command in ["backup status orders", "backup create orders", "instance start order --hub orders"] {
+        let output = refused(&nodes.running["west"], command, "OL-5017");
+        assert!(!output.contains("quorum"), "{output}");
+    }
 }
 
 #[test]
