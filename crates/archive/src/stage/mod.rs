@@ -5,6 +5,7 @@
 
 mod entries;
 pub mod recovery;
+mod route;
 pub mod salvage;
 pub mod standby;
 mod table;
@@ -24,6 +25,7 @@ use platform::Disk;
 use storage::tables::{Applied, snapshot};
 
 pub use entries::Entries;
+pub use route::Route;
 pub use table::StagedTable;
 
 use crate::download::Download;

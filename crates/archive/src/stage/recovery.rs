@@ -68,7 +68,16 @@ pub async fn last_archived(archive: &Archive, partition: u32) -> Result<Option<L
     if crate::fork::mixed_from(archive).await?.is_some() {
         return Err(Error::Forked(format!("archive {}", archive.id)));
     }
-    let Some(CutPoint { snapshot, index }) = archived_point(archive, partition, u64::MAX).await? else {
+    last_through(archive, partition, u64::MAX).await
+}
+
+/// The entry at the [`archived_point`].
+pub(super) async fn last_through(
+    archive: &Archive,
+    partition: u32,
+    index: u64,
+) -> Result<Option<LogId>, Error> {
+    let Some(CutPoint { snapshot, index }) = archived_point(archive, partition, index).await? else {
         return Ok(None);
     };
     if snapshot == index {

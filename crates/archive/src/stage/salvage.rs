@@ -16,7 +16,7 @@ use engine::time::Timestamp;
 use futures_util::future::try_join;
 use platform::Disk;
 
-use super::{Entries, Meter, Source, StagedTable};
+use super::{Entries, Meter, Route, Source, StagedTable};
 use crate::chain::read_pages;
 use crate::objects::Manifest;
 use crate::partition_log::PartitionLog;
@@ -27,14 +27,14 @@ use crate::{Archive, Error};
 pub const LOG_END: u64 = 1 << 61;
 
 /// Separates damage, in the inner result, from the failures that end an operation.
-fn damage<T>(outcome: Result<T, Error>) -> Result<Result<T, Error>, Error> {
+pub(super) fn damage<T>(outcome: Result<T, Error>) -> Result<Result<T, Error>, Error> {
     match outcome {
         Err(error) if !error.is_damage() => Err(error),
         outcome => Ok(outcome),
     }
 }
 
-async fn snapshots(archive: &Archive, partition: u32) -> Result<Vec<u64>, Error> {
+pub(super) async fn snapshots(archive: &Archive, partition: u32) -> Result<Vec<u64>, Error> {
     let listed = archive.bucket.list_indexes(&archive.partition_path(partition, "snapshots")).await?;
     Ok(listed.into_keys().collect())
 }
@@ -83,21 +83,33 @@ pub struct IntactEnd {
     pub damage: Option<Error>,
 }
 
+impl IntactEnd {
+    /// Advances to `index` in an archive, or to the first damage before it.
+    pub(super) async fn read_on(
+        &mut self,
+        archive: &Archive,
+        partition: u32,
+        index: u64,
+    ) -> Result<(), Error> {
+        let (Some(after), meter) = (self.last, Meter::default()) else { return Ok(()) };
+        let mut entries = IntactEntries::new(archive, partition, (after.index, index), &meter);
+        while let Some((id, entry)) = entries.next().await? {
+            (self.last, self.at) = (Some(id), entry.map_or(self.at, |it| it.at.into()));
+        }
+        self.damage = entries.damage;
+        Ok(())
+    }
+}
+
 /// Reads every object that a restore of one partition through `index` needs, and moves back from damaged ones.
 pub async fn intact_end(archive: &Archive, partition: u32, index: u64) -> Result<IntactEnd, Error> {
-    let (mut end, meter) = (IntactEnd::default(), Meter::default());
+    let mut end = IntactEnd::default();
     let mut candidates = snapshots(archive, partition).await?;
     candidates.retain(|it| *it <= index);
     while let (None, Some(snapshot)) = (end.last, candidates.pop()) {
         let read = damage(read_snapshot(archive, partition, snapshot).await)?;
         (end.last, end.damage) = (read.as_ref().ok().copied(), read.err());
-        if end.last.is_some() {
-            let mut entries = IntactEntries::new(archive, partition, (snapshot, index), &meter);
-            while let Some((id, entry)) = entries.next().await? {
-                (end.last, end.at) = (Some(id), entry.map_or(end.at, |it| it.at.into()));
-            }
-            end.damage = entries.damage;
-        }
+        end.read_on(archive, partition, index).await?;
     }
     Ok(end)
 }
@@ -142,7 +154,9 @@ pub async fn kept_through(
 }
 
 /// The first and the last index of a partition's archived log, as far as its segments show them.
-async fn extent(archive: &Archive, partition: u32) -> Result<(u64, u64), Error> {
+///
+/// The first is [`LOG_END`] if it has none, and the last is if the store has lost later ones.
+pub async fn extent(archive: &Archive, partition: u32) -> Result<(u64, u64), Error> {
     let mut log = PartitionLog::load(archive, partition).await?;
     let (mut first, mut last) = (LOG_END, 0);
     while let Some(end) = log.at_or_before(first - 1).await? {
@@ -226,26 +240,10 @@ impl<'a> LogScan<'a> {
     /// The state at `index`, from the newest snapshot in the `earlier` archives and the logs after it.
     async fn stage_from(&self, earlier: &[Archive], index: u64) -> Result<Option<StagedTable>, Error> {
         let IntactEntries { archive, partition, meter, .. } = self.entries;
-        let mut logs = vec![(archive, index)];
-        for archive in earlier {
-            let end = extent(archive, partition).await?.1.min(index);
-            let Some(snapshot) = snapshots(archive, partition).await?.into_iter().rfind(|it| *it <= end)
-            else {
-                logs.push((archive, end));
-                continue;
-            };
-            let source = Source::open(archive, partition, CutPoint { snapshot, index: end }, meter).await?;
-            let mut table = source.stage(self.file.0, self.file.1).await?;
-            for (archive, end) in logs.into_iter().rev() {
-                let mut entries =
-                    Entries::open(archive, partition, (table.applied().index, end), meter).await?;
-                while let Some((id, entry)) = entries.next_entry().await? {
-                    table.replay(id, entry.as_ref())?;
-                }
-            }
-            return Ok(Some(table));
-        }
-        Ok(None)
+        let Some(route) = Route::find((archive, partition), earlier, index).await? else { return Ok(None) };
+        let mut table = route.stage_base(self.file, meter).await?;
+        route.replay(&mut table, meter).await?;
+        Ok(Some(table))
     }
 
     async fn stage(&mut self) -> Result<(), Error> {

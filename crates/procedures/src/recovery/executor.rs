@@ -32,7 +32,7 @@ impl<H: RecoveryHost> Executor<'_, H> {
             Task::Seal => RecoveryStep::Sealed(self.seal().await?),
             Task::Select => RecoveryStep::Selected(self.select().await?),
             Task::Fence => self.fence().await.map(RecoveryStep::Fenced)?,
-            Task::Stage(part) => match staging::stage(host, job, part).await {
+            Task::Stage(part) => match staging::stage(host, (job, &self.hub_before()), part).await {
                 Err(OperationError::Archive(Error::Diverged { from, why, .. })) => {
                     return self
                         .report_divergence(Divergence { partition: part.partition, from }, &why)
@@ -45,7 +45,9 @@ impl<H: RecoveryHost> Executor<'_, H> {
                     |why| blocked(format!("partition {partition} did not report its message cursors: {why}"));
                 RecoveryStep::Cursors(self.announce(partition).await.map_err(failed)?)
             }
-            Task::Adopt(part) => RecoveryStep::Adopted(staging::adopt(host, job, part).await?),
+            Task::Adopt(part) => {
+                RecoveryStep::Adopted(staging::adopt(host, (job, &self.hub_before()), part).await?)
+            }
             Task::AwaitReplicas if self.is_replicated().await? => RecoveryStep::Replicated(()),
             Task::AwaitReplicas => return Ok(Progress::Waiting),
             Task::Thaw => self.thaw().await.map(RecoveryStep::Thawed)?,
@@ -65,6 +67,11 @@ impl<H: RecoveryHost> Executor<'_, H> {
         }
     }
 
+    /// The hub with the backup that it had when the job began.
+    fn hub_before(&self) -> HubView {
+        HubView { backup: self.job.backup.clone(), ..self.view.clone() }
+    }
+
     fn groups(&self) -> Vec<Group> {
         self.job.partitions.iter().map(|it| (self.view.id, PartitionId(it.partition))).collect()
     }
@@ -80,7 +87,7 @@ impl<H: RecoveryHost> Executor<'_, H> {
     }
 
     async fn select(&self) -> Result<Selections, OperationError> {
-        let (job, hub) = (self.job, HubView { backup: self.job.backup.clone(), ..self.view.clone() });
+        let (job, hub) = (self.job, self.hub_before());
         let (partitions, _) = Box::pin(select(self.host, &hub, (job, self.jobs), Check::Objects)).await?;
         Ok(Selections { partitions })
     }

@@ -2,6 +2,7 @@
 //!
 //! The job's state machine, which decides what is due, is `engine::catalog::recovery`.
 
+mod earlier;
 mod executor;
 mod selection;
 mod staging;
@@ -21,6 +22,7 @@ use node::replicas::seal_files::SealFiles;
 use partition::messages::Unavailable;
 use runtime::observe::codes;
 
+pub use self::earlier::EarlierArchives;
 use self::executor::Executor;
 pub use self::selection::{Check, select, select_with};
 use crate::{Host, OperationError, Progress};

@@ -13,9 +13,11 @@ use engine::catalog::HubView;
 use engine::catalog::recovery::{PartitionRecovery, RecoveryJob, Selection, Trigger};
 use engine::id::LogId;
 use engine::recovery::{Condition, Loss};
+use futures_util::FutureExt as _;
 use futures_util::future::{join, try_join_all};
 use runtime::observe::codes;
 
+use super::EarlierArchives;
 use crate::host::unless;
 use crate::{Host, OperationError};
 
@@ -44,10 +46,11 @@ pub async fn select(
     if !hub.backup.is_enabled() {
         return Ok((of_replicas?, None));
     }
+    let earlier = Box::pin(EarlierArchives::find(host, hub)).shared();
     let with_archive = async {
         let archive = Archive::of(hub, host.bucket(&hub.backup.url)?);
         if job.trigger() == Trigger::Operator {
-            let reading = Box::pin(select_with(&archive, job, jobs, Check::Ends));
+            let reading = Box::pin(select_with((&archive, &earlier), job, jobs, Check::Ends));
             let forecast = unless(host.sleep(ARCHIVE_WAIT), reading).await;
             let forecast =
                 forecast.ok_or_else(|| Error::Unavailable(format!("no response within {ARCHIVE_WAIT:?}")))?;
@@ -55,7 +58,7 @@ pub async fn select(
                 return forecast;
             }
         }
-        Box::pin(select_with(&archive, job, jobs, check)).await
+        Box::pin(select_with((&archive, &earlier), job, jobs, check)).await
     };
     let error = match with_archive.await {
         Ok(selections) => return Ok((selections, None)),
@@ -116,16 +119,17 @@ fn choose(
     Ok(selection)
 }
 
-/// Like [`select`], but fails if the store does.
+/// Like [`select`], but fails if the store does. It awaits `earlier` only if `archive` cannot restore a partition.
 pub async fn select_with(
-    archive: &Archive,
+    (archive, earlier): (&Archive, &(impl Future<Output = EarlierArchives> + Clone)),
     job: &RecoveryJob,
     jobs: &[RecoveryJob],
     check: Check,
 ) -> Result<Vec<Selection>, OperationError> {
     let mut found = Vec::new();
     for some in job.partitions.chunks(if check == Check::Ends { usize::MAX } else { CONCURRENT_PARTITIONS }) {
-        let reads: Vec<_> = some.iter().map(|it| select_one(archive, (job, jobs), it, check)).collect();
+        let reads: Vec<_> =
+            some.iter().map(|it| select_one((archive, earlier), (job, jobs), it, check)).collect();
         found.extend(try_join_all(reads).await?);
     }
     // A healthy partition or a replica cannot go back, so with one of those every archived entry reduces the damage.
@@ -133,7 +137,11 @@ pub async fn select_with(
         && found.len() > 1
         && found.iter().all(|it| is_archive_only(&it.0))
     {
-        match at_cut(archive, job, &found, check).await {
+        let mut cut = Box::pin(at_cut(archive, job, &found, check)).await;
+        if matches!(cut, Err(Error::NoRestorePoint(_))) {
+            cut = Box::pin(at_earlier_cut(&earlier.clone().await, job, &found, check)).await;
+        }
+        match cut {
             Ok(Some(consistent)) => return Ok(consistent),
             Err(error) if !error.is_damage() && !matches!(error, Error::NoRestorePoint(_)) => {
                 return Err(error.into());
@@ -160,7 +168,7 @@ fn is_archive_only(selection: &Selection) -> bool {
 }
 
 async fn select_one(
-    archive: &Archive,
+    (archive, earlier): (&Archive, &(impl Future<Output = EarlierArchives> + Clone)),
     (job, jobs): (&RecoveryJob, &[RecoveryJob]),
     part: &PartitionRecovery,
     check: Check,
@@ -172,7 +180,7 @@ async fn select_one(
     let (listed, committed) =
         Box::pin(join(last_archived(archive, partition), committed_end(archive, partition))).await;
     let committed = committed?;
-    let end = match (listed, part.diverged_from) {
+    let mut end = match (listed, part.diverged_from) {
         (Err(error), _) if !error.is_damage() => return Err(error.into()),
         (_, Some(from)) => {
             let why = format!("replaying it gives a wrong state from entry {from} on");
@@ -185,15 +193,47 @@ async fn select_one(
         (Ok(last), None) => IntactEnd { last, ..IntactEnd::default() },
         (Err(_), None) => Box::pin(intact_end(archive, partition, LOG_END)).await?,
     };
-    let damage = end.damage.as_ref().map(|why| format!("; the backup is damaged: {why}")).unwrap_or_default();
-    let mut selection = choose(job, part, end.last).map_err(|why| no_source(format!("{why}{damage}")))?;
+    let mut notes = String::new();
+    if end.last.is_none() && !choose(job, part, None).is_ok_and(|it| it.loss() == Loss::Impossible) {
+        let earlier = earlier.clone().await;
+        let mut found = earlier.end(archive, (job, part), false).await?;
+        if check == Check::Objects && choose(job, part, found.last).is_ok_and(|it| it.from_archive) {
+            found = earlier.end(archive, (job, part), true).await?;
+        }
+        let is_whole = found.last.is_some_and(|it| it.index == committed);
+        match earlier.unread().filter(|_| !is_whole) {
+            Some(error) if job.trigger() == Trigger::Automatic => return Err(error),
+            Some(error) => notes = format!("; an earlier archive may hold later writes, but {error}"),
+            None => {}
+        }
+        end = IntactEnd { damage: end.damage.or(found.damage), ..found };
+    }
+    notes.extend(end.damage.as_ref().map(|why| format!("; the backup is damaged: {why}")));
+    let mut selection = choose(job, part, end.last).map_err(|why| no_source(format!("{why}{notes}")))?;
     if committed > selection.last.index {
         selection.set_loss(Loss::Certain);
         selection.reason =
             format!("the backup shows that entry {committed} was committed, but cannot restore it");
     }
-    selection.reason += &damage;
+    selection.reason += &notes;
     Ok((selection, end))
+}
+
+/// [`at_cut`] in the newest earlier archive that has a restore point.
+async fn at_earlier_cut(
+    earlier: &EarlierArchives,
+    job: &RecoveryJob,
+    found: &[(Selection, IntactEnd)],
+    check: Check,
+) -> Result<Option<Vec<Selection>>, Error> {
+    let newest = job.partitions.iter().map(|it| it.partition).max_by_key(|it| job.old_lineage(*it));
+    for archive in earlier.of(job, newest.unwrap_or_default()) {
+        match Box::pin(at_cut(&archive, job, found, check)).await {
+            Err(Error::NoRestorePoint(_)) => {}
+            cut => return cut,
+        }
+    }
+    Ok(None)
 }
 
 /// Moves every partition back to the newest intact cut. `None` if a replica is ahead of that.

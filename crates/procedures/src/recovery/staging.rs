@@ -5,16 +5,18 @@
 
 use std::path::PathBuf;
 
-use archive::Error;
 use archive::stage::recovery::{self, SealedLog};
-use archive::stage::{Meter, Source, StagedTable};
+use archive::stage::{Meter, Route, Source, StagedTable};
+use archive::{Archive, Error};
+use engine::catalog::HubView;
+use engine::catalog::backup::CutPoint;
 use engine::catalog::recovery::{AdoptedTable, CursorReport, PartitionRecovery, RecoveryJob};
 use engine::id::{HubId, Lineage, NodeId, PartitionId};
 use engine::serving::Group;
 use node::replicas::seal_files::SealFiles;
 use storage::tables::snapshot;
 
-use super::{RecoveryHost, blocked};
+use super::{EarlierArchives, RecoveryHost, blocked};
 use crate::host::staged_files;
 use crate::{OperationError, Work};
 
@@ -55,7 +57,7 @@ fn paths(host: &impl RecoveryHost, job: &RecoveryJob, part: &PartitionRecovery) 
 /// Builds a partition's table from its selected sources, replacing any earlier attempt.
 pub(super) async fn stage(
     host: &impl RecoveryHost,
-    job: &RecoveryJob,
+    (job, hub): (&RecoveryJob, &HubView),
     part: &PartitionRecovery,
 ) -> Result<CursorReport, OperationError> {
     let (group, partition) = (group(job, part), part.partition);
@@ -83,20 +85,31 @@ pub(super) async fn stage(
         return host.write_staged(group, None, Work::new(work)).await;
     }
     let (archive, _) = host.bucket(&job.backup.url)?.open(&job.backup.archive).await?;
-    let source = archive.clone();
+    let (source, index) = (archive.clone(), part.selected.base_through);
+    let point = Box::pin(own_point(&archive, partition, index)).await?;
+    let earlier = match point {
+        Some(_) => EarlierArchives::default(),
+        None => Box::pin(EarlierArchives::find(host, hub)).await,
+    };
+    let (archives, unread) = (earlier.of(job, partition), earlier.unread());
     let work = async move || {
-        let (index, meter) = (part.selected.base_through, Meter::default());
-        let mut point = recovery::archived_point(&source, partition, index).await?;
-        // Only a later segment leads to a snapshot whose own segment is lost. The plan has searched from the end.
-        if point.is_none_or(|it| it.index != index) {
-            point = recovery::archived_point(&source, partition, u64::MAX).await?;
-        }
-        let point = point.filter(|it| it.index == index).ok_or_else(|| {
-            blocked(format!("the backup no longer holds entry {index} of partition {partition}"))
-        })?;
-        let mut table =
-            Source::open(&source, partition, point, &meter).await?.stage(&files.disk, &path).await?;
-        match recovery::replay_tail(&mut table, &part, (&SealedLog::default(), &tail)) {
+        let (file, meter) = ((&files.disk, path.as_path()), Meter::default());
+        let (mut table, reached) = match (point, Route::find((&source, partition), &archives, index).await?) {
+            (Some(point), _) => {
+                (Source::open(&source, partition, point, &meter).await?.stage(file.0, file.1).await?, Ok(()))
+            }
+            (None, Some(route)) => {
+                let mut table = route.stage_base(file, &meter).await?;
+                let reached = route.replay(&mut table, &meter).await;
+                (table, reached)
+            }
+            (None, None) => {
+                let why = format!("the backup no longer holds entry {index} of partition {partition}");
+                return Err(unread.unwrap_or_else(|| blocked(why)));
+            }
+        };
+        match reached.and_then(|()| recovery::replay_tail(&mut table, &part, (&SealedLog::default(), &tail)))
+        {
             // The first digest after the archive's last entries is in the tail.
             Err(Error::Inconsistent(why)) if table.confirmed() < index => {
                 Err(source.diverged(partition, table.confirmed() + 1, why).into())
@@ -107,10 +120,20 @@ pub(super) async fn stage(
     host.write_staged(group, Some(archive), Work::new(work)).await
 }
 
+/// The point at `index`, if a snapshot of this archive leads to it.
+async fn own_point(archive: &Archive, partition: u32, index: u64) -> Result<Option<CutPoint>, Error> {
+    let mut point = recovery::archived_point(archive, partition, index).await?;
+    // Only a later segment leads to a snapshot whose own segment is lost. The plan has searched from the end.
+    if point.is_none_or(|it| it.index != index) {
+        point = recovery::archived_point(archive, partition, u64::MAX).await?;
+    }
+    Ok(point.filter(|it| it.index == index))
+}
+
 /// Starts the new lineage in the staged table. If a crash has left that in another state, it is staged again.
 pub(super) async fn adopt(
     host: &impl RecoveryHost,
-    job: &RecoveryJob,
+    (job, hub): (&RecoveryJob, &HubView),
     part: &PartitionRecovery,
 ) -> Result<AdoptedTable, OperationError> {
     let attempt = || {
@@ -127,7 +150,7 @@ pub(super) async fn adopt(
     if let Ok(adopted) = attempt().await {
         return Ok(adopted);
     }
-    stage(host, job, part).await?;
+    stage(host, (job, hub), part).await?;
     attempt().await
 }
 

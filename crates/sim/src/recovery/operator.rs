@@ -9,7 +9,7 @@ use engine::catalog::recovery::{
 };
 use engine::id::{Lineage, NodeId, PartitionId};
 use engine::recovery::{Evidence, Refusal, Survivors};
-use procedures::recovery::{Check, select_with};
+use procedures::recovery::{Check, EarlierArchives, select_with};
 
 use super::cluster::{CATALOG_GROUP, Cluster, Fate, index_of};
 use super::disaster;
@@ -118,7 +118,9 @@ async fn begin(cluster: &Cluster<'_>, outages: Vec<Outage>) -> Result<(), Violat
         }
     }
     if cluster.is_archived {
-        let selections = select_with(&run.archive, &job, &[], Check::Ends).await.map_err(failed)?;
+        let earlier = std::future::ready(EarlierArchives::default());
+        let selections =
+            select_with((&run.archive, &earlier), &job, &[], Check::Ends).await.map_err(failed)?;
         for (part, selection) in job.partitions.iter_mut().zip(selections) {
             *part = PartitionRecovery::planned(part.partition, selection);
         }
