@@ -92,11 +92,25 @@ pub(super) fn founding_records(all: &[Record]) -> Vec<Record> {
     records
 }
 
-/// The founding records of a hub's archives, oldest first.
+/// What a recovery has kept of one partition in one archive, if it went back to before the archive that it closed.
+#[derive(Debug, Clone)]
+pub(super) struct DeepRollback {
+    /// The archive that the recovery has started.
+    pub(super) child: String,
+    pub(super) archive: String,
+    pub(super) partition: u32,
+    pub(super) through: u64,
+}
+
+/// The founding records of a hub's archives, oldest first, and the rollbacks that they cannot express.
 #[derive(Debug, Default)]
-pub(super) struct Ancestry(pub(super) Vec<Record>);
+pub(super) struct Ancestry(pub(super) Vec<Record>, pub(super) Vec<DeepRollback>);
 
 impl Ancestry {
+    pub(super) fn new(records: Vec<Record>) -> Self {
+        Self(records, Vec::new())
+    }
+
     fn position(&self, archive: &str) -> Option<usize> {
         self.0.iter().position(|it| it.archive == archive)
     }
@@ -110,9 +124,33 @@ impl Ancestry {
         {
             let mut through = Bound::at(&record.cut);
             through.indexes.extend(&record.recovered);
+            for rollback in self.1.iter().filter(|it| it.archive == record.parent) {
+                if spans.iter().any(|it| it.archive == rollback.child) {
+                    let index = through.of(rollback.partition).min(rollback.through);
+                    through.indexes.insert(rollback.partition, index);
+                }
+            }
             spans.insert(0, Span { archive: record.parent.clone(), after: Bound::START, through });
         }
         spans
+    }
+
+    /// The archive in which a partition's log ran before `archive`, unless a restore or its recovery lies between them.
+    pub(super) fn continued_by(&self, archive: &str, partition: u32) -> Option<&str> {
+        let record = &self.0[self.position(archive)?];
+        let continues = record.cut.is_empty() && !record.recovered.contains_key(&partition);
+        Some(&*record.parent).filter(|it| continues && !it.is_empty())
+    }
+
+    /// What `kept` lacks of the archives before `archive`, because the recovery that closed it went back further.
+    pub(super) fn rolled_back_before(&self, archive: &str, kept: &[Span]) -> Vec<Span> {
+        let mut closing = kept.iter().filter_map(|it| Some(&self.0[self.position(&it.archive)?]));
+        let Some(child) = closing.find(|it| it.parent == archive) else { return Vec::new() };
+        let is_affected = |it: &&Span| {
+            it.archive != archive
+                && self.1.iter().any(|deep| deep.child == child.archive && deep.archive == it.archive)
+        };
+        kept.iter().filter(is_affected).map(|it| Span::rest(&it.archive, it.through.clone())).collect()
     }
 
     /// The founding record of an archive that a fork has started.
@@ -304,7 +342,8 @@ mod tests {
 
     #[test]
     fn a_second_restore_rolls_back_only_what_the_first_had_kept() {
-        let ancestry = Ancestry(vec![restored("a", "", 0), restored("b", "a", 20), restored("c", "a", 10)]);
+        let ancestry =
+            Ancestry::new(vec![restored("a", "", 0), restored("b", "a", 20), restored("c", "a", 10)]);
         assert_eq!(ancestry.rolled_back("a", &[]), None);
         let window = ancestry.rolled_back("c", &[]).unwrap();
         assert_eq!(ranges(&window, 0), [("a", 10, 20), ("b", 0, LOG_END)]);
@@ -316,7 +355,7 @@ mod tests {
     #[test]
     fn a_search_for_repeats_starts_where_the_branches_part() {
         let mut ancestry =
-            Ancestry(vec![restored("a", "", 0), restored("b", "a", 10), restored("c", "a", 20)]);
+            Ancestry::new(vec![restored("a", "", 0), restored("b", "a", 10), restored("c", "a", 20)]);
         ancestry.0.push(restored("revived", "deleted", 5));
         let recent = [Span::rest("c", Bound::at(&restored("", "c", 30).cut))];
         for (branch, expected) in [
@@ -336,7 +375,7 @@ mod tests {
         let fork = |archive, last| Record { last_commands: vec![last; 2], ..restored(archive, "a", 10) };
         let (restores, forks) =
             ([restored("x", "b", 30), restored("y", "a", 12)], [fork("b", 15), fork("c", 13)]);
-        let ancestry = Ancestry([&[restored("a", "", 0)][..], &forks, &restores].concat());
+        let ancestry = Ancestry::new([&[restored("a", "", 0)][..], &forks, &restores].concat());
         for (current, archive, expected) in
             [("x", "a", 11..=15), ("x", "c", 11..=13), ("a", "b", 11..=15), ("y", "b", 11..=12)]
         {
@@ -351,7 +390,7 @@ mod tests {
     fn a_recovery_rolls_back_only_its_partitions() {
         let recovered =
             Record { parent: "b".to_owned(), recovered: [(1, 30)].into(), ..restored("c", "", 0) };
-        let ancestry = Ancestry(vec![restored("a", "", 0), restored("b", "a", 20), recovered]);
+        let ancestry = Ancestry::new(vec![restored("a", "", 0), restored("b", "a", 20), recovered]);
         let window = ancestry.rolled_back("c", &[]).unwrap();
         assert_eq!(ranges(&window, 0), [("b", LOG_END, LOG_END)]);
         assert_eq!(ranges(&window, 1), [("b", 30, LOG_END)]);
@@ -364,7 +403,7 @@ mod tests {
             cause: cause.into(),
             ..record
         };
-        let mut ancestry = Ancestry(vec![
+        let mut ancestry = Ancestry::new(vec![
             of("x", Cause::Enabled, restored("a", "", 0)),
             of("y", Cause::TakenOver, restored("b", "a", 20)),
             of("x", Cause::TakenOver, restored("c", "b", 30)),
@@ -383,7 +422,7 @@ mod tests {
         };
         let here = || {
             let returned = Record { parent: "a".to_owned(), ..restored("b", "", 0) };
-            Ancestry(vec![
+            Ancestry::new(vec![
                 of("x", 1, restored("a", "", 0)),
                 of("x", 5, returned),
                 of("z", 9, restored("c", "n", 40)),
@@ -402,7 +441,7 @@ mod tests {
             ),
         ] {
             let mut ancestry = here();
-            ancestry.0.extend(here().connect("n", &Ancestry(vec![moved.clone(), last])));
+            ancestry.0.extend(here().connect("n", &Ancestry::new(vec![moved.clone(), last])));
             assert_eq!(ranges(&ancestry.rolled_back("c", &[]).unwrap(), 0), expected);
         }
     }

@@ -1,13 +1,12 @@
 //! Finds the archives of a hub in all its locations, and how they descend from each other.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use archive::history::{Cause, Histories, History, LocalCatalog, Record};
 use archive::stage::Meter;
-use archive::stage::salvage::{is_continuation, kept_through};
+use archive::stage::salvage::is_continuation;
 use archive::{Archive, Error, Timeline};
 use engine::catalog::HubView;
 use engine::catalog::backup::{Origin, RestoreStage};
@@ -19,6 +18,7 @@ use procedures::OperationError;
 
 use super::ancestry::{Ancestry, Bound, Span, founding_records};
 use super::moves::Moves;
+use super::recoveries::Uncertain;
 use crate::backup::{BackupService, LOCATION_WAIT};
 
 /// How long two stores have to show that their logs connect.
@@ -51,16 +51,6 @@ pub(in crate::backup) struct HubLog<'a> {
     pub(super) uncertain: Vec<Uncertain>,
 }
 
-/// Entries of one partition in an archive.
-#[derive(Clone)]
-pub(super) struct Uncertain {
-    pub(super) archive: String,
-    /// The archive that the recovery has started.
-    pub(super) child: String,
-    pub(super) partition: u32,
-    pub(super) indexes: RangeInclusive<u64>,
-}
-
 impl BackupService {
     /// Reads a hub's history at `url`, by default its own location. The catalog adds what the records lack.
     ///
@@ -91,7 +81,11 @@ impl BackupService {
                 .or_else(|| histories.all.iter().rfind(is_former).filter(|_| own.is_none()))
                 .or_else(|| histories.of_archive(&origin?.archive));
             is_apart |= history.is_none();
-            if let Some(history) = history.or_else(|| histories.of_archive(archive?)) {
+            // The store may have missed the record of the last recovery.
+            let mut own_jobs =
+                recoveries.iter().rev().filter(|it| view.is_some_and(|view| it.hub == view.id.0));
+            let closed = || own_jobs.find_map(|it| histories.of_archive(&it.backup.archive));
+            if let Some(history) = history.or_else(|| histories.of_archive(archive?)).or_else(closed) {
                 records = founding_records(&history.records);
                 moves = Box::pin(self.stores.join_moves(&url, history, &mut records)).await;
             }
@@ -109,7 +103,7 @@ impl BackupService {
         complete_records(&mut records, &catalog, writer);
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
-        let (meter, mut ancestry) = (Arc::clone(meter), Ancestry(records));
+        let (meter, mut ancestry) = (Arc::clone(meter), Ancestry::new(records));
         let connection = Box::pin(self.connect_source(name, (&ancestry, &moves), &current, hubs)).await;
         let unread_source = connection.map(|record| ancestry.0.extend(record)).err();
         let closing = recoveries.iter().filter(|it| it.has_founded());
@@ -168,7 +162,7 @@ impl BackupService {
                 self.stores.bucket(url)?.open(&root).await?;
                 return Ok::<_, OperationError>(None);
             };
-            Ok(ancestry.connect(&root, &Ancestry(founding_records(&history.records))))
+            Ok(ancestry.connect(&root, &Ancestry::new(founding_records(&history.records))))
         };
         match tokio::time::timeout(LOCATION_WAIT, Box::pin(connect)).await {
             Ok(connection) => connection.map_err(|why| format!("{url} cannot be read: {why}")),
@@ -245,31 +239,6 @@ pub(super) async fn cut(archive: &Archive, at: Option<Timestamp>) -> Result<Opti
 }
 
 impl HubLog<'_> {
-    /// Sets what each recovery has really kept of its parent archive, and notes what is unknown.
-    async fn refine_recoveries(&mut self, recoveries: &[RecoveryJob]) -> Result<(), OperationError> {
-        for at in 0..self.ancestry.0.len() {
-            let Record { archive: child, parent, mut recovered, mut tails, .. } = self.ancestry.0[at].clone();
-            let jobs = recoveries.iter().filter(|it| it.has_founded() && it.backup.archive == parent);
-            if jobs.map(RecoveryJob::loss).max() == Some(Loss::Impossible) {
-                recovered.clear();
-            }
-            tails.retain(|partition, last| recovered.get(partition).is_some_and(|it| *it < last.index));
-            if !tails.is_empty()
-                && let Ok((archive, _)) = self.open_in(self.location(&parent), &parent).await?
-            {
-                for (partition, last) in tails {
-                    let kept = kept_through(&archive, partition, recovered[&partition], last);
-                    let (certain, possible) = Box::pin(kept).await?;
-                    recovered.insert(partition, certain);
-                    let (archive, child, indexes) = (parent.clone(), child.clone(), certain + 1..=possible);
-                    self.uncertain.push(Uncertain { archive, child, partition, indexes });
-                }
-            }
-            self.ancestry.0[at].recovered = recovered;
-        }
-        Ok(())
-    }
-
     /// Why the hub may contain requests of an archive although no record says so. A replay would repeat them.
     pub(super) fn unknown_overlap(&self, archive: &str) -> Option<String> {
         let why = self.unread_source.as_ref()?;
@@ -290,12 +259,12 @@ impl HubLog<'_> {
         Ok(self.service.stores.left_at(hub, self.location(archive)).await?.map(|at| (&**archive, at)))
     }
 
-    fn location(&self, archive: &str) -> &str {
+    pub(super) fn location(&self, archive: &str) -> &str {
         self.moves.locations.get(archive).unwrap_or(&self.url)
     }
 
     /// An archive and its start time. The inner error says that it has expired or is damaged.
-    async fn open_in(
+    pub(super) async fn open_in(
         &self,
         url: &str,
         id: &str,

@@ -9,6 +9,7 @@ mod earlier;
 mod keys;
 mod log;
 mod moves;
+mod recoveries;
 mod repeats;
 mod requests;
 mod scan;
@@ -145,6 +146,7 @@ impl BackupService {
         }
         let mut own = Box::pin(self.hub_log(&target.name, (None, None), &source.meter)).await?;
         own.ancestry.0.extend(source.ancestry.0.iter().cloned());
+        own.ancestry.1.extend(source.ancestry.1.iter().cloned());
         own.uncertain.extend(source.uncertain.iter().cloned());
         Ok(Some(own))
     }
@@ -202,7 +204,8 @@ impl BackupService {
                     .any(|fork| fork.parent == it.archive)
             };
             let uploaded = log.ancestry.before_fork(archive, &kept).filter(is_of_winner);
-            uploaded.into_iter().chain([Span::rest(archive, reach(&kept, archive))]).collect()
+            let earlier = log.ancestry.rolled_back_before(archive, &kept).into_iter().chain(uploaded);
+            earlier.chain([Span::rest(archive, reach(&kept, archive))]).collect()
         } else {
             log.rolled_back(&[]).ok_or_else(|| {
                 OperationError::RestoreRefused(format!(

@@ -13,7 +13,8 @@ use procedures::OperationError;
 use super::ancestry::{Span, preceding};
 use super::coverage::Coverage;
 use super::keys::{IdFormat, IdScheme};
-use super::log::{HubLog, Uncertain};
+use super::log::HubLog;
+use super::recoveries::Uncertain;
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
 

@@ -2,5 +2,6 @@
 
 mod data_loss;
 mod diagnosis;
+mod earlier_archives;
 mod offline;
 pub(crate) mod online;
