@@ -13,7 +13,7 @@ use engine::partition::maintenance::{Maintain, Operation};
 use engine::partition::view;
 use engine::recovery::Position;
 use engine::time::Timestamp;
-use futures_util::future::try_join;
+use futures_util::future::{join, try_join};
 use platform::Disk;
 
 use super::{Entries, Meter, Route, Source, StagedTable};
@@ -181,6 +181,8 @@ pub struct LogScan<'a> {
     entries: IntactEntries<'a>,
     file: (&'a Arc<dyn Disk>, &'a Path),
     snapshots: Vec<u64>,
+    /// The objects of the best base, until it is staged.
+    source: Option<Source<'a>>,
     last: u64,
     /// The last archived index, or [`LOG_END`] if the store has lost later ones.
     end: u64,
@@ -193,48 +195,75 @@ pub struct LogScan<'a> {
 }
 
 impl<'a> LogScan<'a> {
-    /// The entries after `after`, through `last`. 0 and [`LOG_END`] stand for the ends of the archive.
+    /// Finds the entries after `after`, through `last`. 0 and [`LOG_END`] stand for the ends of the archive.
     ///
-    /// `earlier` are the archives that it [continues](is_continuation) or has forked from at `after`, newest first.
-    /// They supply the state before its first snapshot.
+    /// It does not touch the file before [`start`](Self::start), so that scans can share one.
     pub async fn open(
         (archive, partition): (&'a Archive, u32),
-        earlier: &[Archive],
         (after, last): (u64, u64),
         file: (&'a Arc<dyn Disk>, &'a Path),
         meter: &'a Meter,
     ) -> Result<Self, Error> {
-        let (first, end) = damage(extent(archive, partition).await)?.unwrap_or((1, LOG_END));
+        let (extent, snapshots) =
+            join(Box::pin(extent(archive, partition)), snapshots(archive, partition)).await;
+        let (first, end) = damage(extent)?.unwrap_or((1, LOG_END));
         let range = (if after == 0 { first - 1 } else { after }, if last == LOG_END { end } else { last });
         let mut scan = Self {
             entries: IntactEntries::new(archive, partition, range, meter),
             file,
-            snapshots: snapshots(archive, partition).await?,
+            snapshots: snapshots?,
+            source: None,
             last: range.1,
             end,
             expects_start: after == 0,
             table: None,
             gaps: Vec::new(),
         };
-        if end == 0 {
-            scan.gaps.push("the store holds none of its log".to_owned());
-            return Ok(scan);
+        if let Some(point) = scan.bases().first().copied().filter(|_| end > 0) {
+            let source = Box::pin(Source::open(archive, partition, point, meter));
+            let (source, entries) =
+                join(source, Box::pin(Entries::open(archive, partition, range, meter))).await;
+            (scan.source, scan.entries.entries) = (damage(source)?.ok(), damage(entries)?.ok());
         }
-        if scan.snapshots.first().is_none_or(|it| *it > range.0) {
+        Ok(scan)
+    }
+
+    /// Starts to download, so that the first objects arrive while another partition is read.
+    pub async fn read_ahead(&mut self) {
+        if let Some(source) = &mut self.source {
+            source.read_ahead().await;
+        }
+        if let Some(entries) = &mut self.entries.entries {
+            entries.download.start().await;
+        }
+    }
+
+    /// Builds the state before the first entry. Call it once, before [`next_entry`](Self::next_entry).
+    ///
+    /// `earlier` are the archives that this one [continues](is_continuation) or has forked from at the start of the
+    /// range, newest first. They supply the state before its first snapshot.
+    pub async fn start(&mut self, earlier: &[Archive]) -> Result<(), Error> {
+        if self.end == 0 {
+            self.gaps.push("the store holds none of its log".to_owned());
+            return Ok(());
+        }
+        let position = self.entries.range.0;
+        if self.snapshots.first().is_none_or(|it| *it > position) {
             // The first entry after a move carries the leader's digest, which checks that state.
-            let index = if after == 0 { first } else { after };
-            match damage(Box::pin(scan.stage_from(earlier, index)).await)? {
-                Ok(table) => scan.table = table,
+            let index = position + u64::from(self.expects_start);
+            match damage(Box::pin(self.stage_from(earlier, index)).await)? {
+                Ok(table) => self.table = table,
                 Err(Error::Inconsistent(why)) => {
-                    scan.gaps.push(format!("it does not continue its earlier archive: {why}"));
+                    self.gaps.push(format!("it does not continue its earlier archive: {why}"));
                 }
                 Err(_) => {}
             }
         }
-        if scan.table.is_none() {
-            scan.stage().await?;
+        if self.table.is_none() {
+            self.stage().await?;
         }
-        Ok(scan)
+        self.source = None;
+        Ok(())
     }
 
     /// The state at `index`, from the newest snapshot in the `earlier` archives and the logs after it.
@@ -246,13 +275,25 @@ impl<'a> LogScan<'a> {
         Ok(Some(table))
     }
 
-    async fn stage(&mut self) -> Result<(), Error> {
-        let IntactEntries { archive, partition, meter, range: (position, _), .. } = self.entries;
+    /// The points from which the state at the cursor can be built, best first.
+    fn bases(&self) -> Vec<CutPoint> {
+        let position = self.entries.range.0;
         let base = self.snapshots.partition_point(|it| *it <= position).saturating_sub(1);
+        self.snapshots[base..]
+            .iter()
+            .map(|&snapshot| CutPoint { snapshot, index: snapshot.max(position) })
+            .collect()
+    }
+
+    async fn stage(&mut self) -> Result<(), Error> {
+        let IntactEntries { archive, partition, meter, .. } = self.entries;
         self.table = None;
-        for &snapshot in &self.snapshots[base..] {
-            let point = CutPoint { snapshot, index: snapshot.max(position) };
-            if let Ok(source) = damage(Source::open(archive, partition, point, meter).await)?
+        for point in self.bases() {
+            let source = match self.source.take() {
+                Some(source) => Ok(source),
+                None => damage(Source::open(archive, partition, point, meter).await)?,
+            };
+            if let Ok(source) = source
                 && let Ok(table) = damage(source.stage(self.file.0, self.file.1).await)?
             {
                 self.table = Some(table);

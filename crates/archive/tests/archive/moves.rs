@@ -29,7 +29,8 @@ fn move_backup(leader: &mut Leader) -> Archive {
 fn scan(archive: &Archive, earlier: &[Archive]) -> (Vec<Outcome>, Vec<String>) {
     let (disk, meter, mut outcomes) = (disk(), Meter::default(), Vec::new());
     let file = (&disk, Path::new("/staged/table.redb"));
-    let mut scan = wait(LogScan::open((archive, 0), earlier, (0, LOG_END), file, &meter)).unwrap();
+    let mut scan = wait(LogScan::open((archive, 0), (0, LOG_END), file, &meter)).unwrap();
+    wait(scan.start(earlier)).unwrap();
     while let Some((id, entry)) = wait(scan.next_entry()).unwrap() {
         let outcome = scan.apply(id, &entry).unwrap();
         outcomes.extend(matches!(entry.command, Some(Command::StartOrchestration(_))).then_some(outcome));

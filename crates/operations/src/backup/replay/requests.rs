@@ -37,7 +37,8 @@ pub(in crate::backup) async fn for_each_applied(
     visit: &mut dyn FnMut(Applied) -> Result<bool, OperationError>,
 ) -> Result<(), OperationError> {
     let file = (&scratch.disk, scratch.path.as_path());
-    let mut scan = LogScan::open((archive, partition), &[], (start.index, last), file, meter).await?;
+    let mut scan = LogScan::open((archive, partition), (start.index, last), file, meter).await?;
+    scan.start(&[]).await?;
     while let Some((id, entry)) = scan.next_entry().await? {
         if scan.apply(id, &entry)? != Outcome::NoEffect
             && let Some(command) = entry.command

@@ -1,5 +1,6 @@
 //! Visits the commands of one span, and notes its gaps, restarts and final freezes.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use archive::Archive;
@@ -11,10 +12,14 @@ use engine::partition::command::{Command, Entry};
 use engine::partition::maintenance::{FROZEN_RESTORED, FROZEN_SUPERSEDED, Maintain, Operation, maintenance};
 use engine::partition::view;
 use engine::time::Timestamp;
+use futures_util::future::try_join_all;
 use procedures::OperationError;
 
 use super::ancestry::Span;
 use super::{Logged, Visitor};
+
+/// The partitions whose objects are listed at once. Only two of them download, and one is staged.
+const OPEN_SCANS_MAX: usize = 8;
 
 /// One span of an archive, and what its history says about it.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -80,55 +85,76 @@ impl SpanReader {
         if let Some((start, end)) = self.start.zip(self.end).filter(|_| span.after == span.through) {
             ends.before_restart.extend(self.recorded_restart(start, end));
         }
-        for partition in (0..archive.partitions).filter(|it| span.after.of(*it) < span.through.of(*it)) {
-            let range = (span.after.of(partition), span.through.of(partition));
-            let file = (&scratch.disk, scratch.path.as_path());
-            let mut scan =
-                LogScan::open((archive, partition), &self.earlier, range, file, &self.meter).await?;
-            let mut is_at_end = range.1 == LOG_END;
-            let mut lacks_thaw = self.expects_thaw && range.0 == 0;
-            let mut previous = match scan.table.as_mut().filter(|_| range.0 > 0) {
-                Some(table) => Some((table.applied().term, table.view(view::meta)?.at)),
-                None => None,
-            };
-            let start = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?;
-            let is_superseded = start.is_some_and(|it| it.freezes.iter().any(|it| it == FROZEN_SUPERSEDED));
-            let mut is_watching = !(is_superseded && range.0 > 0);
-            let watches_terms = self.is_handed_over && is_at_end;
-            while let Some((id, entry)) = scan.next_entry().await? {
-                let before = previous.replace((id.term, entry.at.into()));
-                let recorded = self.recorded_restart(before.unwrap_or_default().1, entry.at.into());
-                let elected = before.filter(|it| watches_terms && it.0 != id.term).map(|it| it.1);
-                if let Some(at) = recorded.or(elected).filter(|_| is_watching) {
-                    ends.before_restart.push(at);
-                    is_watching = false;
+        let range = |partition| (span.after.of(partition), span.through.of(partition));
+        let partitions = Vec::from_iter((0..archive.partitions).filter(|it| range(*it).0 < range(*it).1));
+        let file = (&scratch.disk, scratch.path.as_path());
+        for some in partitions.chunks(OPEN_SCANS_MAX) {
+            let opening = some.iter().map(|it| LogScan::open((archive, *it), range(*it), file, &self.meter));
+            let mut scans = VecDeque::from(try_join_all(opening).await?);
+            for &partition in some {
+                for scan in scans.iter_mut().take(2) {
+                    scan.read_ahead().await;
                 }
-                is_watching &= !matches!(
-                    &entry.command,
-                    Some(Command::Maintain(Maintain { operation: Some(Operation::Freeze(it)), .. })) if it == FROZEN_SUPERSEDED
-                );
-                lacks_thaw &= !is_first_thaw(&entry);
-                if self.until.is_some_and(|until| Timestamp::from(entry.at) > until) {
-                    lacks_thaw = lacks_thaw && !thaws_later(&mut scan, id, entry).await?;
-                    is_at_end = false;
-                    break;
+                if let Some(scan) = scans.pop_front() {
+                    Box::pin(self.read_partition(scan, (partition, range(partition)), visitor, &mut ends))
+                        .await?;
                 }
-                visitor.visit(Logged { archive: &archive.id, partition, id, entry }, &mut scan).await?;
             }
-            if let Some(end) = self.end.filter(|_| is_watching) {
-                ends.before_restart.extend(self.recorded_restart(previous.unwrap_or_default().1, end));
-            }
-            let state =
-                scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?.unwrap_or_default();
-            if lacks_thaw && scan.gaps.is_empty() && !state.freezes.iter().any(|it| it == FROZEN_RESTORED) {
-                scan.gaps.push("its hub may have accepted requests before the archive began".to_owned());
-            }
-            ends.intact.extend(scan.gaps.is_empty().then_some(partition));
-            ends.gaps.extend(
-                scan.gaps.iter().map(|gap| format!("archive {}, partition {partition}: {gap}", archive.id)),
-            );
-            ends.freezes.extend(is_at_end.then_some(state.freezes));
         }
         Ok(ends)
+    }
+
+    async fn read_partition(
+        &self,
+        mut scan: LogScan<'_>,
+        (partition, range): (u32, (u64, u64)),
+        visitor: &mut dyn Visitor,
+        ends: &mut Ends,
+    ) -> Result<(), OperationError> {
+        let archive = &self.archive;
+        scan.start(&self.earlier).await?;
+        let mut is_at_end = range.1 == LOG_END;
+        let mut lacks_thaw = self.expects_thaw && range.0 == 0;
+        let mut previous = match scan.table.as_mut().filter(|_| range.0 > 0) {
+            Some(table) => Some((table.applied().term, table.view(view::meta)?.at)),
+            None => None,
+        };
+        let start = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?;
+        let is_superseded = start.is_some_and(|it| it.freezes.iter().any(|it| it == FROZEN_SUPERSEDED));
+        let mut is_watching = !(is_superseded && range.0 > 0);
+        let watches_terms = self.is_handed_over && is_at_end;
+        while let Some((id, entry)) = scan.next_entry().await? {
+            let before = previous.replace((id.term, entry.at.into()));
+            let recorded = self.recorded_restart(before.unwrap_or_default().1, entry.at.into());
+            let elected = before.filter(|it| watches_terms && it.0 != id.term).map(|it| it.1);
+            if let Some(at) = recorded.or(elected).filter(|_| is_watching) {
+                ends.before_restart.push(at);
+                is_watching = false;
+            }
+            is_watching &= !matches!(
+                &entry.command,
+                Some(Command::Maintain(Maintain { operation: Some(Operation::Freeze(it)), .. })) if it == FROZEN_SUPERSEDED
+            );
+            lacks_thaw &= !is_first_thaw(&entry);
+            if self.until.is_some_and(|until| Timestamp::from(entry.at) > until) {
+                lacks_thaw = lacks_thaw && !thaws_later(&mut scan, id, entry).await?;
+                is_at_end = false;
+                break;
+            }
+            visitor.visit(Logged { archive: &archive.id, partition, id, entry }, &mut scan).await?;
+        }
+        if let Some(end) = self.end.filter(|_| is_watching) {
+            ends.before_restart.extend(self.recorded_restart(previous.unwrap_or_default().1, end));
+        }
+        let state = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?.unwrap_or_default();
+        if lacks_thaw && scan.gaps.is_empty() && !state.freezes.iter().any(|it| it == FROZEN_RESTORED) {
+            scan.gaps.push("its hub may have accepted requests before the archive began".to_owned());
+        }
+        ends.intact.extend(scan.gaps.is_empty().then_some(partition));
+        ends.gaps.extend(
+            scan.gaps.iter().map(|gap| format!("archive {}, partition {partition}: {gap}", archive.id)),
+        );
+        ends.freezes.extend(is_at_end.then_some(state.freezes));
+        Ok(())
     }
 }
