@@ -1,5 +1,6 @@
 //! Finds the archives that a hub's current one continues. Until its first snapshot, only they can restore a partition.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ const LOCATION_WAIT: Duration = Duration::from_secs(8);
 /// The archives that a hub has written before its current one.
 #[derive(Debug, Clone, Default)]
 pub struct EarlierArchives {
-    /// Newest first.
-    archives: Vec<Archive>,
+    /// Newest first, each with its first record.
+    archives: Vec<(Record, Archive)>,
     /// Why a location that may hold more cannot be read.
     unread: Option<(&'static Code, String)>,
 }
@@ -43,8 +44,8 @@ impl EarlierArchives {
                 Err(error) => unread = Some((error.code(), error.to_string())),
             }
         }
-        found.sort_by_key(|it| it.0);
-        Self { archives: found.into_iter().rev().map(|it| it.1).collect(), unread }
+        found.sort_by_key(|it| Reverse(it.0.generation));
+        Self { archives: found, unread }
     }
 
     /// Why there may be more.
@@ -70,7 +71,8 @@ impl EarlierArchives {
 
     /// Those that hold a partition's lineage from before `job`, newest first.
     pub(super) fn of(&self, job: &RecoveryJob, partition: u32) -> Vec<Archive> {
-        self.archives.iter().filter(|it| it.lineage >= job.old_lineage(partition).0).cloned().collect()
+        let since = self.archives.iter().filter(|it| it.0.lineage >= job.old_lineage(partition).0);
+        since.map(|it| it.1.clone()).collect()
     }
 }
 
@@ -78,15 +80,15 @@ async fn read_location(
     host: &impl Host,
     hub: &HubView,
     url: &str,
-) -> Result<Vec<(u64, Archive)>, OperationError> {
+) -> Result<Vec<(Record, Archive)>, OperationError> {
     let read = async { Ok::<_, OperationError>(own_archives(&host.bucket(url)?, hub).await?) };
     let read = unless(host.sleep(LOCATION_WAIT), Box::pin(read)).await;
     read.unwrap_or_else(|| Err(Error::Unavailable(format!("no response within {LOCATION_WAIT:?}")).into()))
         .map_err(|why| OperationError::Coded(why.code(), format!("{url} cannot be read: {why}")))
 }
 
-/// The hub's earlier archives in one location, each with its generation. Those of a copy of its cluster are left out.
-async fn own_archives(bucket: &Bucket, hub: &HubView) -> Result<Vec<(u64, Archive)>, Error> {
+/// The hub's earlier archives in one location, each with its first record. Those of a copy of its cluster are left out.
+async fn own_archives(bucket: &Bucket, hub: &HubView) -> Result<Vec<(Record, Archive)>, Error> {
     let histories = Histories::load_records(bucket, &hub.name).await?;
     let records = Vec::from_iter(histories.all.iter().flat_map(|it| &it.records));
     let given_up = records.iter().filter(|it| matches!(it.cause(), Cause::Abandoned | Cause::Expired));
@@ -96,7 +98,7 @@ async fn own_archives(bucket: &Bucket, hub: &HubView) -> Result<Vec<(u64, Archiv
     for record in own {
         if skipped.insert(&record.archive) {
             match Box::pin(open_unforked(bucket, &record.archive)).await {
-                Ok(archive) => found.extend(archive.map(|it| (record.generation, it))),
+                Ok(archive) => found.extend(archive.map(|it| (Record::clone(record), it))),
                 Err(error) if error.is_damage() => {}
                 Err(error) => return Err(error),
             }

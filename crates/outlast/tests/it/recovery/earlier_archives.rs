@@ -56,10 +56,7 @@ fn wait_for_uploads(server: &Server, since: &str, count: usize) {
 
 fn recover(server: &Server, partitions: &str) -> Value {
     says(server, &format!("partition recover orders {partitions} --yes"), "recovery decide");
-    let receipt = run(server, "recovery list")["recoveries"][0].clone();
-    run(server, "recovery decide orders keep --yes");
-    server.poll_json(&words("recovery list"), |it| it["recoveries"][0]["stage"] == "done");
-    receipt
+    run(server, "recovery decide orders keep --yes")
 }
 
 #[test]
@@ -81,6 +78,23 @@ fn a_partition_continues_from_both_locations() {
     assert_eq!(recover(server, "0")["partitions"][0]["from_backup"], true);
     assert_eq!(ids(server), before);
     assert_eq!(run(server, "backup create orders")["url"], "s3://second");
+
+    // The recovered partition has another lineage than its hub.
+    cluster.start_again(lost);
+    let lost = holders(&cluster, "orders")[0][0];
+    let server = cluster.nodes[(lost + 1) % 3].server();
+    write(server, "recovered");
+    run(server, "backup create orders");
+    store.deny("east", &["put", "third", "snapshots"]);
+    run(server, "backup enable orders --to s3://third");
+    let since = jiff::Timestamp::now().to_string();
+    write(server, "again");
+    wait_for_uploads(server, &since, WRITES);
+    let before = ids(server);
+    cluster.kill(lost);
+    let server = cluster.nodes[(lost + 1) % 3].server();
+    recover(server, "0");
+    assert_eq!(ids(server), before);
 }
 
 #[test]
