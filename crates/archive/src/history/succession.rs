@@ -134,9 +134,10 @@ impl LocalCatalog {
     ) -> Decision {
         let is_here = hub.deleted.is_none() && hub.backup.url == url;
         let Some(history) = history else {
-            return if is_here { Decision::Append(self.record(hub, None)) } else { Decision::Current };
+            return if is_here { Decision::Append(self.record(hub, None, true)) } else { Decision::Current };
         };
-        let (head, own) = (history.head(), self.record(hub, Some(history)));
+        let starts_archive = is_here && history.founding(&hub.backup.archive).is_none();
+        let (head, own) = (history.head(), self.record(hub, Some(history), starts_archive));
         let as_cause = |cause: Cause| own.followed_by(cause, self.now);
         let is_new = !history.records.iter().any(|it| self.is_of(it, hub));
         if let Some(origin) = hub.origin.as_ref().filter(|_| is_new && hub.deleted.is_none()) {
@@ -186,7 +187,7 @@ impl LocalCatalog {
 
     /// The record with which a hub continues a history that an earlier owner has left, and that it returns to.
     pub fn rejoin(&self, hub: &HubView, history: &History) -> Record {
-        self.record(hub, Some(history)).followed_by(Cause::TakenOver, self.now)
+        self.record(hub, Some(history), false).followed_by(Cause::TakenOver, self.now)
     }
 
     /// Whether a link has founded the hub from this history. The link may have ended since.
@@ -197,9 +198,13 @@ impl LocalCatalog {
             && (hub.backup.link.is_some() || is_claimed || hub.origin.as_ref().is_some_and(|it| it.attested))
     }
 
-    /// The record with which the owner would start the hub's current archive.
-    fn record(&self, hub: &HubView, history: Option<&History>) -> Record {
-        let recoveries = || self.recoveries.iter().filter(|it| it.hub == hub.id.0 && it.has_founded());
+    /// The owner's record of the hub's current archive.
+    ///
+    /// A hub keeps that archive until its recovery ends. The first record leaves such a recovery out, however late it is.
+    fn record(&self, hub: &HubView, history: Option<&History>, is_first: bool) -> Record {
+        let precedes = |it: &&RecoveryJob| !is_first || it.backup.archive != hub.backup.archive;
+        let recoveries =
+            || self.recoveries.iter().filter(|it| it.hub == hub.id.0 && it.has_founded()).filter(precedes);
         let mut record = Record {
             at: self.now.into(),
             archive: hub.backup.archive.clone(),
@@ -214,8 +219,11 @@ impl LocalCatalog {
         let previous = history.and_then(|it| it.owners().rfind(|it| self.is_of(it, hub)));
         if let Some(previous) = previous {
             record.parent.clone_from(&previous.archive);
+            // A later record of the closed archive may have the recovery's lineage already.
+            let is_later =
+                |it: &&RecoveryJob| it.lineage > previous.lineage || it.backup.archive == previous.archive;
             // Newest first, so that the earliest branch point stays.
-            for job in recoveries().rev().filter(|it| it.lineage > previous.lineage) {
+            for job in recoveries().rev().filter(is_later) {
                 record.set_cause(Cause::Recovered);
                 record.add_recovery(job);
             }

@@ -7,7 +7,7 @@ use archive::history::{
 use archive::objects::Claim;
 use engine::catalog::HubView;
 use engine::catalog::backup::{BackupConfig, Backups, Origin};
-use engine::catalog::recovery::{RecoveryJob, Trigger};
+use engine::catalog::recovery::{PartitionRecovery, RecoveryJob, Trigger};
 use engine::id::HubId;
 
 use crate::support::time;
@@ -265,4 +265,28 @@ fn a_hub_continues_a_left_history_that_it_has_already_claimed() {
         let stored = histories(std::slice::from_ref(&left));
         assert_eq!(LocationSearch::of_hub(&owner, "x").left_history(&stored).is_some(), expected);
     }
+}
+
+#[test]
+fn a_recovery_starts_the_next_archive_whenever_the_closed_one_gets_its_records() {
+    let mut hub = hub("x", "a", "a1");
+    let mut catalog = catalog(&hub, Some(50));
+    let job = &mut catalog.recoveries[0];
+    (job.hub, job.lineage, job.backup) = (1, 18, hub.backup.clone());
+    job.partitions = vec![PartitionRecovery { digest: Some(0), ..Default::default() }];
+    let next = |hub: &HubView, history: Option<&History>| match catalog.decide(hub, "a", history, None) {
+        Decision::Append(record) => record,
+        other => panic!("{other:?}"),
+    };
+    let first = next(&hub, None);
+    assert_eq!((first.cause(), first.lineage), (Cause::Enabled, 1));
+
+    let mut history = History::new("orders", Record { at: time(10).into(), ..first.clone() });
+    history.push(first.detached("b", time(20)));
+    history.push(next(&hub, Some(&history)));
+    assert_eq!((history.head().cause(), history.head().lineage), (Cause::Resumed, 18));
+
+    hub.backup.archive = "a2".into();
+    let record = next(&hub, Some(&history));
+    assert_eq!((record.cause(), &*record.parent, record.recovered.len()), (Cause::Recovered, "a1", 1));
 }

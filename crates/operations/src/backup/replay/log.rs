@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::history::{Cause, Histories, History, LocalCatalog, Record};
+use archive::history::{Cause, Histories, History, LocalCatalog, Record, incarnation};
 use archive::stage::Meter;
 use archive::stage::salvage::is_continuation;
 use archive::{Archive, Error, Timeline};
@@ -18,7 +18,7 @@ use procedures::OperationError;
 
 use super::ancestry::{Ancestry, Bound, Span, founding_records};
 use super::moves::Moves;
-use super::recoveries::Uncertain;
+use super::recoveries::{Uncertain, add_missed_recoveries};
 use crate::backup::{BackupService, LOCATION_WAIT};
 
 /// How long two stores have to show that their logs connect.
@@ -101,6 +101,9 @@ impl BackupService {
             hubs.iter().find(|it| it.backup.archive == archive).or(view.filter(|_| is_own))
         };
         complete_records(&mut records, &catalog, writer);
+        for hub in hubs {
+            add_missed_recoveries(&mut records, (hub.id.0, &incarnation(hub)), recoveries);
+        }
         let done = backups.restores.iter().filter(|it| it.stage() == RestoreStage::Done).map(|it| it.id);
         let restores = done.chain(records.iter().map(|it| it.hub_id)).collect();
         let (meter, mut ancestry) = (Arc::clone(meter), Ancestry::new(records));

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use archive::history::Record;
+use archive::history::{Cause, Record};
 use archive::stage::salvage::{extent, kept_through};
 use engine::catalog::recovery::RecoveryJob;
 use engine::recovery::Loss;
@@ -20,6 +20,42 @@ pub(super) struct Uncertain {
     pub(super) child: String,
     pub(super) partition: u32,
     pub(super) indexes: RangeInclusive<u64>,
+}
+
+/// Adds the lossy recoveries of a hub that its founding records lack.
+///
+/// A record names a recovery only if its own location has a record of the archive that the recovery closed.
+pub(super) fn add_missed_recoveries(
+    records: &mut Vec<Record>,
+    (hub, incarnation): (u32, &str),
+    jobs: &[RecoveryJob],
+) {
+    let is_lossy = |it: &&RecoveryJob| it.has_founded() && it.loss() != Loss::Impossible;
+    let jobs =
+        Vec::from_iter(jobs.iter().filter(|it| it.hub == hub && it.backup.is_enabled()).filter(is_lossy));
+    for (number, job) in jobs.iter().enumerate() {
+        let closed = &job.backup.archive;
+        let follows = |it: &Record| {
+            it.incarnation == incarnation
+                && it.lineage >= job.lineage
+                && it.archive != *closed
+                && !matches!(it.cause(), Cause::Abandoned | Cause::Forked)
+        };
+        let Some(at) = records.iter().position(follows).filter(|at| records[*at].recovered.is_empty()) else {
+            continue;
+        };
+        let (record, stored) = (records[at].clone(), &mut records[at]);
+        (stored.cut, stored.cut_at) = (Vec::new(), None);
+        stored.set_cause(Cause::Recovered);
+        jobs[number..]
+            .iter()
+            .rev()
+            .filter(|it| it.lineage <= record.lineage)
+            .for_each(|it| stored.add_recovery(it));
+        if record.parent != *closed && records.iter().all(|it| it.archive != *closed) {
+            records.insert(at, Record { archive: closed.clone(), lineage: 0, ..record });
+        }
+    }
 }
 
 impl HubLog<'_> {
@@ -89,5 +125,43 @@ impl HubLog<'_> {
         }
         passed.truncate(needed);
         passed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::catalog::backup::{BackupConfig, CutPoint};
+    use engine::catalog::recovery::{PartitionRecovery, Selection};
+
+    use super::super::ancestry::Ancestry;
+    use super::*;
+
+    #[test]
+    fn a_recovery_without_a_record_is_rolled_back_instead_of_the_restore_before_it() {
+        let selection = Selection { commit: 30, loss: Loss::Possible.into(), ..Selection::default() };
+        let job = RecoveryJob {
+            lineage: 3,
+            partitions: vec![PartitionRecovery {
+                digest: Some(0),
+                ..PartitionRecovery::planned(0, selection)
+            }],
+            backup: BackupConfig { url: "s3://first".into(), archive: "b".into(), ..BackupConfig::default() },
+            ..RecoveryJob::default()
+        };
+        let restored = |archive: &str, lineage| Record {
+            archive: archive.into(),
+            incarnation: "hub".into(),
+            lineage,
+            parent: "a".into(),
+            cut: vec![CutPoint { snapshot: 1, index: 10 }],
+            ..Record::default()
+        };
+        for mut records in [vec![restored("c", 3)], vec![restored("b", 2), restored("c", 3)]] {
+            add_missed_recoveries(&mut records, (0, "hub"), std::slice::from_ref(&job));
+            let ancestry = Ancestry::new(records);
+            let window = ancestry.rolled_back("c", &[]).unwrap();
+            assert_eq!(Vec::from_iter(window.iter().map(|it| (&*it.archive, it.after.of(0)))), [("b", 30)]);
+            assert_eq!(ancestry.root("c"), "a");
+        }
     }
 }
