@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use archive::stage::recovery::SealedLog;
 use engine::catalog::HubView;
-use engine::catalog::backup::RestoreStage;
+use engine::catalog::backup::{RestoreJob, RestoreStage};
 use engine::catalog::drills::is_scratch_name;
 use engine::id::{HubId, Lineage, NodeId};
 use engine::partition::maintenance::{Cursors, Operation};
@@ -87,9 +87,14 @@ impl RecoveryHost for JobHost {
         Ok(self.hub(hub)?.maintenance(partition).await?.state.freezes)
     }
 
-    async fn is_replaced(&self, hub: HubId) -> Result<bool, Unavailable> {
+    async fn replacement(&self, hub: &HubView) -> Result<Option<String>, Unavailable> {
         let restores = self.node.catalog().backups().await?.restores;
-        Ok(restores.iter().any(|it| it.replaces == hub.0 && it.stage() != RestoreStage::Failed))
+        let known = restores.iter().find(|it| it.replaces == hub.id.0 && it.stage() != RestoreStage::Failed);
+        // The hub's name outlasts the receipt.
+        let named = hub.name.rsplit_once("-replaced-").and_then(|it| it.1.parse::<u32>().ok());
+        let oldest = restores.iter().map(|it| it.id).min().unwrap_or(0);
+        let id = known.map(|it| it.id).or(named.filter(|id| hub.id.0 < *id && *id < oldest));
+        Ok(id.map(|id| RestoreJob { id, ..RestoreJob::default() }.freeze_reason()))
     }
 
     async fn voters(&self, group: Group) -> Result<usize, Unavailable> {

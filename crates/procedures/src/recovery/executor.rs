@@ -118,10 +118,15 @@ impl<H: RecoveryHost> Executor<'_, H> {
         // Before the first message of the new lineage, which no cut of the old archive could contain.
         Box::pin(self.host.resume_backup(&self.view)).await?;
         // A lagging survivor may have missed a freeze of the whole hub, or the thaw of an earlier recovery.
-        let mut of_hub = Vec::new();
+        // A replacement fences a partition without a quorum instead of freezing it.
+        let replacement = self.host.replacement(&self.view).await?;
+        let mut of_hub = Vec::from_iter(replacement.clone());
         if let Some(healthy) = (0..self.view.partitions).find(|it| self.job.partition(*it).is_none()) {
             of_hub = self.host.freezes((self.view.id, PartitionId(healthy))).await?;
-            of_hub.retain(|reason| [FROZEN_MANUALLY, FROZEN_SUPERSEDED].contains(&reason.as_str()));
+            of_hub.retain(|reason| {
+                [FROZEN_MANUALLY, FROZEN_SUPERSEDED].contains(&reason.as_str())
+                    || Some(reason) == replacement.as_ref()
+            });
         }
         for group in self.groups() {
             for reason in &of_hub {
@@ -129,8 +134,8 @@ impl<H: RecoveryHost> Executor<'_, H> {
             }
             for reason in self.host.freezes(group).await? {
                 // The kept log may end in the freeze of a restore that was aborted, or lost with the catalog.
-                let is_stale =
-                    RestoreJob::frozen_by(&reason).is_some() && !self.host.is_replaced(group.0).await?;
+                let is_stale = RestoreJob::frozen_by(&reason).is_some()
+                    && self.host.replacement(&self.view).await?.is_none();
                 if is_stale
                     || reason == self.job.freeze_reason()
                     || RecoveryJob::has_released(self.jobs, &reason)

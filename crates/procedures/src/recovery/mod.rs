@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use archive::stage::recovery::SealedLog;
 use engine::catalog::recovery::{RecoveryJob, RecoveryStep};
 use engine::catalog::{HubView, Refusal, Reply};
-use engine::id::{HubId, Lineage, NodeId};
+use engine::id::{Lineage, NodeId};
 use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
 use engine::serving::{Group, Lineages};
@@ -55,8 +55,8 @@ pub trait RecoveryHost: Host {
     async fn cursors(&self, group: Group) -> Result<Vec<Cursors>, Unavailable>;
     /// A partition's freeze reasons, by a quorum read.
     async fn freezes(&self, group: Group) -> Result<Vec<String>, Unavailable>;
-    /// Whether a restore that this catalog knows is replacing the hub, or has replaced it.
-    async fn is_replaced(&self, hub: HubId) -> Result<bool, Unavailable>;
+    /// The freeze reason of the restore that is replacing the hub, or has replaced it.
+    async fn replacement(&self, hub: &HubView) -> Result<Option<String>, Unavailable>;
     /// The number of voters that a partition's leader reports.
     async fn voters(&self, group: Group) -> Result<usize, Unavailable>;
     /// Makes every partition of a hub with a backup upload to the hub's new archive.

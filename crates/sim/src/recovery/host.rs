@@ -151,8 +151,8 @@ impl RecoveryHost for SimHost<'_> {
 
     /// Until nodes have the new placement, only a leader of the old lineage could respond.
     /// This workload restores no hub.
-    async fn is_replaced(&self, _hub: HubId) -> Result<bool, Unavailable> {
-        Ok(false)
+    async fn replacement(&self, _hub: &HubView) -> Result<Option<String>, Unavailable> {
+        Ok(None)
     }
 
     async fn voters(&self, (_, partition): Group) -> Result<usize, Unavailable> {

@@ -5,3 +5,4 @@ mod diagnosis;
 mod earlier_archives;
 mod offline;
 pub(crate) mod online;
+mod replaced;

@@ -17,7 +17,7 @@ use crate::server::{Server, Settings};
 use crate::until::{until, until_it_is};
 
 const NODES: usize = 5;
-const SETTINGS: Settings = &[
+pub(super) const SETTINGS: Settings = &[
     ("OUTLAST_PLACEMENT__REPLACE_AFTER", "1h"),
     ("OUTLAST_SERVING__LEASE", "6s"),
     ("OUTLAST_SERVING__RENEW", "500ms"),
