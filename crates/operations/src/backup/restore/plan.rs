@@ -82,11 +82,19 @@ impl BackupService {
             Some(old) => publish::definition(old, &self.node.catalog().leases().await?),
             None => source.hub.clone(),
         };
+        // The nodes that an earlier placement policy required may be gone.
+        let is_own = replaced.is_none() && source.cluster == backups.cluster;
+        let original = layout.hubs.iter().find(|it| is_own && it.name == source.hub.name);
+        let placement = match original {
+            Some(view) => publish::definition(view, &self.node.catalog().leases().await?).placement,
+            None => wanted.placement.clone(),
+        };
         let wanted = CreateHub {
             name: name.clone(),
             partitions: source.hub.partitions,
             mode: source.hub.mode,
             volatile: source.hub.volatile,
+            placement,
             ..wanted
         };
         let (hub, node, mut warnings) = self.fit(wanted, &layout).await?;
