@@ -39,6 +39,12 @@ pub(super) async fn snapshots(archive: &Archive, partition: u32) -> Result<Vec<u
     Ok(listed.into_keys().collect())
 }
 
+/// Whether every partition has a snapshot. An archive has no restore point before that.
+pub async fn has_snapshots(archive: &Archive) -> Result<bool, Error> {
+    let listed = for_partitions((0..archive.partitions).map(|it| snapshots(archive, it))).await?;
+    Ok(listed.iter().all(|it| !it.is_empty()))
+}
+
 /// The entries of a range up to the first damaged segment.
 #[derive(Debug)]
 struct IntactEntries<'a> {

@@ -103,6 +103,7 @@ struct Place<'a> {
     is_joined: bool,
     /// A replay from any other location needs a restore point to start from.
     replay_since: Option<Timestamp>,
+    lacks_snapshot: bool,
 }
 
 async fn first_restore_point(bucket: &Bucket, archive: &str) -> Result<Option<Timestamp>, archive::Error> {
@@ -176,9 +177,14 @@ impl Recovered {
                 moved_after.is_some() && history.records.iter().any(|it| it.incarnation == incarnation(hub))
             };
             let is_joined = self.local(&history.hub).is_none_or(|it| it.backup.url == url || has_moved(it));
-            let mut place = Place { url, is_joined, replay_since: None };
+            let mut place = Place { url, is_joined, replay_since: None, lacks_snapshot: false };
             if self.kept(&history.hub).is_some() && !is_joined {
                 place.replay_since = first_restore_point(&bucket, &last.archive).await?;
+            } else if self.local(&history.hub).is_some()
+                && let Some((archive, _)) =
+                    histories.get(&history.hub).and_then(|it| it.archives.get(&last.archive))
+            {
+                place.lacks_snapshot = !archive::stage::salvage::has_snapshots(archive).await?;
             }
             found.extend(self.of_record(&place, history, last, &cluster));
         }
@@ -326,6 +332,12 @@ impl Recovered {
                 (Some(_), None) if place.is_joined => omission(
                     problem,
                     format!("outlast backup replay {hub} --archive {}", shell_word(archive)),
+                ),
+                (None, _) if place.lacks_snapshot => omission(
+                    format!(
+                        "{problem}. It has no restore point, so keep the survivors' data or restore an earlier archive, and then replay"
+                    ),
+                    list(url),
                 ),
                 // After a move, the archive to restore is in the new location.
                 (None, _) if last.moved_to.is_empty() => omission(problem, self.restore(name, url, archive)),

@@ -196,7 +196,7 @@ impl HubLog<'_> {
                     format!(", so no replay can list them. Task hub {name:?} has the state that survived")
                 }
                 false => {
-                    format!("; task hub {name:?} still has them, so repeat this command once it can upload")
+                    format!("; task hub {name:?} has them unless its replicas are lost, so repeat this command once it can upload")
                 }
             };
             match deleted {

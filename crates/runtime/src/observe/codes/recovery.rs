@@ -19,7 +19,7 @@ super::codes! { RECOVERY_CODES
     Error RECOVERY_NO_SOURCE "OL-7004" "partition has no data to recover from" {
         "No reachable replica has usable rows and no backup covers the partition, or the survivors have committed different entries."
         "The partition stays unavailable. No data was deleted."
-        "Bring back a node with a full replica, stop a node whose data is wrong, or run `outlast hub restore HUB --replace`."
+        "If the message names a backup store that cannot be read, fix it and plan again. Otherwise bring back a node with a full replica, stop a node whose data is wrong, or run `outlast hub restore HUB --replace`."
     }
     Warning RECOVERY_BLOCKED "OL-7005" "recovery cannot advance" {
         "A step of a running recovery failed, for example on a full disk or an unreachable backup store."
