@@ -171,6 +171,11 @@ pub async fn extent(archive: &Archive, partition: u32) -> Result<(u64, u64), Err
     Ok((first, if log.check_end(last).is_ok() { last } else { LOG_END }))
 }
 
+/// The index just before the first intact segment that starts after `index`.
+async fn before_next_segment(archive: &Archive, partition: u32, index: u64) -> Result<Option<u64>, Error> {
+    Ok(PartitionLog::load(archive, partition).await?.before_next(index).await?.map(|it| it.index))
+}
+
 /// Whether each partition's log in `later` begins right after its end in `earlier`.
 pub async fn is_continuation(earlier: &Archive, later: &Archive) -> Result<bool, Error> {
     let follows = |partition| async move {
@@ -181,7 +186,8 @@ pub async fn is_continuation(earlier: &Archive, later: &Archive) -> Result<bool,
         && !for_partitions((0..later.partitions).map(follows)).await?.contains(&false))
 }
 
-/// A cursor over a partition's commands that keeps the state before each. After a gap it resumes at the next snapshot.
+/// A cursor over a partition's commands that keeps the state before each. After a gap it resumes at the next
+/// intact segment or snapshot.
 #[derive(Debug)]
 pub struct LogScan<'a> {
     entries: IntactEntries<'a>,
@@ -325,7 +331,10 @@ impl<'a> LogScan<'a> {
             }
             let Some(error) = self.entries.damage.take() else { return Ok(None) };
             let IntactEntries { archive, partition, meter, range: (position, _), .. } = self.entries;
-            let next = self.snapshots.iter().copied().find(|it| position < *it && *it <= self.last);
+            let snapshot = self.snapshots.iter().copied().find(|it| position < *it);
+            let segment = damage(Box::pin(before_next_segment(archive, partition, position + 1)).await)?;
+            let next =
+                snapshot.into_iter().chain(segment.unwrap_or_default()).min().filter(|it| *it <= self.last);
             let through = next.map_or_else(|| "on".to_owned(), |it| format!("to {it}"));
             self.gaps.push(match position >= self.end {
                 true => {

@@ -70,3 +70,18 @@ fn a_former_archive_that_another_copy_has_ended_is_a_gap() {
     let (_, gaps) = scan(&leader.archive, slice::from_ref(former));
     assert!(matches!(&gaps[..], [gap] if gap.contains("does not continue its earlier")), "{gaps:?}");
 }
+
+#[test]
+fn a_scan_from_before_the_move_reports_the_gap_and_reads_on_without_a_snapshot() {
+    let (_, [mut leader]) = hub();
+    move_backup(leader.work(20));
+    let (disk, meter, mut starts) = (disk(), Meter::default(), 0);
+    let file = (&disk, Path::new("/staged/table.redb"));
+    let mut scan = wait(LogScan::open((&leader.archive, 0), (1, LOG_END), file, &meter)).unwrap();
+    wait(scan.start(&[])).unwrap();
+    while let Some((id, entry)) = wait(scan.next_entry()).unwrap() {
+        assert_eq!(scan.apply(id, &entry).unwrap(), Outcome::Unknown);
+        starts += usize::from(matches!(entry.command, Some(Command::StartOrchestration(_))));
+    }
+    assert_eq!((starts, scan.gaps.len()), (1, 1), "{:?}", scan.gaps);
+}

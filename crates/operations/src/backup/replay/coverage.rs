@@ -121,6 +121,13 @@ impl HubLog<'_> {
             let (returned, Ends { gaps, mut intact, freezes, before_restart }) =
                 self.service.stores.staging(&archive, work).await?;
             visitor = returned;
+            for (url, why) in self.moves.unread.iter().filter(|_| !gaps.is_empty()) {
+                let problem = format!(
+                    "{url} may hold entries that archive {} lacks, but cannot be read: {why}",
+                    span.archive
+                );
+                coverage.unknown.push(Omission { problem, remedy: None });
+            }
             coverage.unknown.extend(gaps.into_iter().map(|problem| Omission { problem, remedy: None }));
             coverage.restarted.extend(before_restart.into_iter().min().map(|at| Restarted {
                 archive: span.archive.clone(),

@@ -345,10 +345,11 @@ async fn left_out(
     let (covered, mut branches) = ([window, &log.ancestry.leading_to(&log.current)].concat(), Vec::new());
     let first = log.ancestry.first_affected(&window[0].archive, &log.current);
     let mut spans = log.ancestry.beyond(first, &covered);
-    // Of one archive, only the rest of its branch is of interest.
+    // Of one archive, only the branches that descend from it are of interest.
     if let Some(archive) = &request.selector.archive {
-        let moved = Vec::from_iter(std::iter::successors(log.successor(archive), |it| log.successor(it)));
-        spans.retain(|it| moved.contains(&&it.archive));
+        let descends =
+            |span: &Span| log.ancestry.leading_to(&span.archive).iter().any(|it| it.archive == *archive);
+        spans.retain(descends);
         spans.extend(log.ancestry.before_fork(archive, &covered));
     }
     for span in spans {
