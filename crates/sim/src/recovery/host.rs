@@ -8,7 +8,7 @@ use archive::stage::recovery::SealedLog;
 use archive::{Archive, Bucket};
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::catalog::{Command, HubView, Reply};
-use engine::id::{HubId, Lineage, NodeId};
+use engine::id::{Lineage, NodeId};
 use engine::partition::maintenance::{Cursors, Operation};
 use engine::recovery::Evidence;
 use engine::serving::{Group, Lineages};
