@@ -93,3 +93,19 @@ fn work_and_webhooks_resume_after_a_freeze() {
         it["subject"] == "order-0" && it["type"] == "outlast.instance.completed"
     });
 }
+
+#[test]
+fn a_copy_takes_the_current_placement_policy_of_its_original() {
+    let scratch = Scratch::new();
+    let server = Server::start_with(&scratch.join("data"), FREQUENT);
+    let [first, second] = ["first", "second"].map(|it| file_url(&scratch.join(it)));
+    run(&server, "hub create orders --partitions 1");
+    run(&server, "hub place orders --invalid-domain /old --force");
+    run(&server, &format!("backup enable orders --to {first}"));
+    create(&server, "orders");
+    run(&server, &format!("backup enable orders --to {second}"));
+    run(&server, "hub place orders --invalid-domain /new --force");
+    // A standalone node satisfies neither policy, so the plan names the one that it drops.
+    let shown = run(&server, &format!("hub restore orders --from {first} --as copy --dry-run")).to_string();
+    assert!(shown.contains("/new") && !shown.contains("/old"), "{shown}");
+}
