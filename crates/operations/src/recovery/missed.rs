@@ -97,6 +97,7 @@ impl Search {
 }
 
 /// The location of a missed record.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Place<'a> {
     url: &'a str,
     /// Whether a replay finds it by itself: the hub is backed up there, or has moved there.
