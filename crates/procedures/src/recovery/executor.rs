@@ -117,10 +117,10 @@ impl<H: RecoveryHost> Executor<'_, H> {
     async fn thaw(&self) -> Result<(), OperationError> {
         // Before the first message of the new lineage, which no cut of the old archive could contain.
         Box::pin(self.host.resume_backup(&self.view)).await?;
-        // A lagging survivor may have missed a freeze of the whole hub, or the thaw of an earlier recovery.
         // A replacement fences a partition without a quorum instead of freezing it.
         let replacement = self.host.replacement(&self.view).await?;
         let mut of_hub = Vec::from_iter(replacement.clone());
+        // A lagging survivor may have missed a freeze of the whole hub, or the thaw of an earlier recovery.
         if let Some(healthy) = (0..self.view.partitions).find(|it| self.job.partition(*it).is_none()) {
             of_hub = self.host.freezes((self.view.id, PartitionId(healthy))).await?;
             of_hub.retain(|reason| {

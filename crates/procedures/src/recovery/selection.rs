@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use archive::stage::recovery::last_archived;
-use archive::stage::salvage::{IntactEnd, LOG_END, committed_end, intact_end};
+use archive::stage::salvage::{IntactEnd, LOG_END, committed_end, has_snapshots, intact_end};
 use archive::stage::{Entries, Meter};
 use archive::{Archive, Error, Timeline};
 use engine::catalog::HubView;
@@ -138,7 +138,7 @@ pub async fn select_with(
         && found.iter().all(|it| is_archive_only(&it.0))
     {
         let mut cut = Box::pin(at_cut(archive, job, &found, check)).await;
-        if matches!(cut, Err(Error::NoRestorePoint(_))) {
+        if matches!(cut, Err(Error::NoRestorePoint(_))) && !has_snapshots(archive).await? {
             cut = Box::pin(at_earlier_cut(&earlier.clone().await, job, &found, check)).await;
         }
         match cut {
