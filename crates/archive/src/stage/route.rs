@@ -15,7 +15,7 @@ use crate::{Archive, Error};
 #[derive(Debug)]
 pub struct Route<'a> {
     /// The archive with the snapshot.
-    pub base: &'a Archive,
+    base: &'a Archive,
     partition: u32,
     point: CutPoint,
     /// The later archives, oldest first, each with the last index that it supplies.
@@ -54,9 +54,12 @@ impl<'a> Route<'a> {
     /// How far the route is intact. It reads the later logs, and the objects of the base if `reads_base`.
     pub async fn intact_end(&self, reads_base: bool) -> Result<IntactEnd, Error> {
         let Self { base, partition, point, .. } = *self;
-        let mut end = match damage(Box::pin(last_through(base, partition, point.index)).await)? {
-            Ok(last) if !reads_base => IntactEnd { last, ..IntactEnd::default() },
-            _ => Box::pin(intact_end(base, partition, point.index)).await?,
+        let mut end = if !reads_base
+            && let Ok(last) = damage(Box::pin(last_through(base, partition, point.index)).await)?
+        {
+            IntactEnd { last, ..IntactEnd::default() }
+        } else {
+            Box::pin(intact_end(base, partition, point.index)).await?
         };
         for &(archive, last) in &self.logs {
             if end.damage.is_none() {

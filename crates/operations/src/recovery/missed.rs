@@ -181,7 +181,8 @@ impl Recovered {
             let mut place = Place { url, is_joined, replay_since: None, lacks_snapshot: false };
             if self.kept(&history.hub).is_some() && !is_joined {
                 place.replay_since = first_restore_point(&bucket, &last.archive).await?;
-            } else if self.local(&history.hub).is_some()
+            } else if self.kept(&history.hub).is_none()
+                && self.local(&history.hub).is_some()
                 && let Some((archive, _)) =
                     histories.get(&history.hub).and_then(|it| it.archives.get(&last.archive))
             {

@@ -85,16 +85,12 @@ impl BackupService {
         // The nodes that an earlier placement policy required may be gone.
         let is_own = replaced.is_none() && source.cluster == backups.cluster;
         let original = layout.hubs.iter().find(|it| is_own && it.name == source.hub.name);
-        let placement = match original {
-            Some(view) => publish::definition(view, &self.node.catalog().leases().await?).placement,
-            None => wanted.placement.clone(),
-        };
         let wanted = CreateHub {
             name: name.clone(),
             partitions: source.hub.partitions,
             mode: source.hub.mode,
             volatile: source.hub.volatile,
-            placement,
+            placement: original.map(|it| it.placement.clone()).or(wanted.placement),
             ..wanted
         };
         let (hub, node, mut warnings) = self.fit(wanted, &layout).await?;
