@@ -14,6 +14,9 @@ use platform::Disk;
 
 use crate::OperationError;
 
+/// How long a search through a hub's backup locations waits for a store. A former one may be gone permanently.
+pub const LOCATION_WAIT: Duration = Duration::from_secs(8);
+
 /// The node on which a job runs. It may crash at any await point.
 #[expect(async_fn_in_trait, reason = "the simulator's futures are not `Send`")]
 pub trait Host {

@@ -14,4 +14,4 @@ pub mod restore;
 pub mod uploader;
 
 pub use error::OperationError;
-pub use host::{Host, Progress, Work};
+pub use host::{Host, LOCATION_WAIT, Progress, Work};

@@ -61,6 +61,7 @@ pub(crate) use host::JobHost;
 pub use instance::InstanceRequest;
 pub use manage::{HubBackup, status};
 pub use object_stores::ObjectStores;
+pub(crate) use procedures::LOCATION_WAIT;
 pub(crate) use publish::awaits_takeover;
 pub use purged::PurgedRequest;
 pub use replay::Replay;
@@ -73,8 +74,6 @@ pub use verify::Verified;
 
 /// Snapshots that a node uploads at once, and likewise hubs that it stages. This bounds their memory.
 const TRANSFERS_MAX: usize = 2;
-/// How long a search through the cluster's locations waits for a store. A former one may be gone permanently.
-pub(crate) const LOCATION_WAIT: Duration = Duration::from_secs(8);
 
 /// A node's backup operations and background tasks.
 #[derive(Debug)]

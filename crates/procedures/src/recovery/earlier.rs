@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use archive::history::{Cause, Histories, Record, incarnation};
 use archive::stage::Route;
@@ -15,10 +14,7 @@ use futures_util::future::join_all;
 use runtime::observe::codes::Code;
 
 use crate::host::unless;
-use crate::{Host, OperationError};
-
-/// How long a location has to respond. It may be gone permanently.
-const LOCATION_WAIT: Duration = Duration::from_secs(8);
+use crate::{Host, LOCATION_WAIT, OperationError};
 
 /// The archives that a hub has written before its current one.
 #[derive(Debug, Clone, Default)]
