@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::online::{holders, instances, items, run, says, words};
+use super::online::{SETTINGS, holders, instances, items, run, says, words};
 use crate::cluster::Cluster;
 use crate::model::store::Store;
 use crate::server::{Server, Settings};
@@ -12,18 +12,14 @@ use crate::server::{Server, Settings};
 const WRITES: usize = 6;
 
 fn settings(store: &Store) -> Settings {
-    let settings = [
-        ("OUTLAST_PLACEMENT__REPLACE_AFTER", "1h"),
-        ("OUTLAST_SERVING__LEASE", "6s"),
-        ("OUTLAST_SERVING__RENEW", "500ms"),
-        ("OUTLAST_BACKUP__INTERVAL", "500ms"),
-        ("AWS_ENDPOINT", format!("http://{}", store.address).leak()),
+    let access = [
+        ("AWS_ENDPOINT", &*format!("http://{}", store.address).leak()),
         ("AWS_ACCESS_KEY_ID", "test"),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_REGION", "us-east-1"),
         ("AWS_USER_AGENT", "east"),
     ];
-    settings.to_vec().leak()
+    [SETTINGS, &access].concat().leak()
 }
 
 fn write(server: &Server, prefix: &str) {
