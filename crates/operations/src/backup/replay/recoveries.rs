@@ -6,11 +6,14 @@ use archive::history::{Cause, Record};
 use archive::stage::salvage::{extent, kept_through};
 use engine::catalog::recovery::RecoveryJob;
 use engine::recovery::Loss;
+use futures_util::{StreamExt as _, stream};
 use procedures::OperationError;
 
 use super::ancestry::DeepRollback;
 use super::log::HubLog;
 use crate::backup::LOCATION_WAIT;
+
+const CONCURRENT_SEARCHES: usize = 16;
 
 /// Entries of one partition in an archive.
 #[derive(Clone)]
@@ -70,10 +73,12 @@ impl HubLog<'_> {
             if jobs.map(RecoveryJob::loss).max() == Some(Loss::Impossible) {
                 recovered.clear();
             }
-            for (partition, commit) in recovered.clone() {
-                let holders = self.holders_since(&parent, partition, commit);
-                let holders =
-                    tokio::time::timeout(LOCATION_WAIT, Box::pin(holders)).await.unwrap_or_default();
+            let searches = Vec::from_iter(recovered.iter().map(|(partition, commit)| {
+                let holders = Box::pin(self.holders_since(&parent, *partition, *commit));
+                async { tokio::time::timeout(LOCATION_WAIT, holders).await.unwrap_or_default() }
+            }));
+            let found: Vec<_> = stream::iter(searches).buffered(CONCURRENT_SEARCHES).collect().await;
+            for ((partition, commit), holders) in recovered.clone().into_iter().zip(found) {
                 if let Some(oldest) = holders.last() {
                     let indexes = commit + 1..=tails.remove(&partition).map_or(commit, |it| it.index);
                     for archive in &holders {
