@@ -126,6 +126,20 @@ impl Timeline {
         Err(Error::NoRestorePoint(explain(at, &ranges) + &damage.unwrap_or_default()))
     }
 
+    /// Whether `at` is in a [range](Self::ranges), and its cut contains these indexes.
+    ///
+    /// The newest cut can contain more than its own time does, because it takes every log to its end.
+    pub async fn contains_at(&mut self, at: Timestamp, indexes: &[u64]) -> Result<bool, Error> {
+        if !self.ranges().await?.iter().any(|it| (it.from..=it.to).contains(&at)) {
+            return Ok(false);
+        }
+        match self.cut_at(at).await {
+            Ok(Some(cut)) => Ok(cut.points.iter().zip(indexes).all(|(point, index)| point.index >= *index)),
+            Err(error) if !error.is_damage() => Err(error),
+            Ok(None) | Err(_) => Ok(false),
+        }
+    }
+
     /// Adds what each partition has archived before its next gap, so that a new gap takes nothing from the newest cut.
     ///
     /// A cut before damage stays as it is, because the intact partitions could be days ahead.

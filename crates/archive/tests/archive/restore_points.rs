@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use archive::{Timeline, retention};
 
-use crate::support::{hub, time, wait};
+use crate::support::{hub, segment_path, time, wait};
 
 #[test]
 fn a_cut_leaves_out_an_entry_whose_cause_has_a_later_time() {
@@ -13,6 +13,27 @@ fn a_cut_leaves_out_an_entry_whose_cause_has_a_later_time() {
     slow.receive(20, 5).upload().heartbeat(30);
     assert_eq!(store.restore(Some(21)).unwrap(), [(3, fast.digests[&3]), (3, slow.digests[&3])]);
     assert_eq!(store.restore(Some(22)).unwrap(), [fast.state(), slow.state()]);
+}
+
+#[test]
+fn the_time_of_the_newest_cut_selects_it_only_when_every_partition_has_passed_its_last_write_and_snapshot() {
+    for loses_segment in [false, true] {
+        let (store, [mut fast, mut slow]) = hub();
+        fast.work(20).upload().work(30).upload().snapshot().heartbeat(40);
+        if loses_segment {
+            store.objects().remove(&segment_path(0, 1));
+        }
+        // After the loss, the listed times start at the second snapshot.
+        let acknowledged = if loses_segment { [3, 3] } else { [7, 3] };
+        for (second, expected) in [(29, false), (30, true)] {
+            slow.heartbeat(second);
+            let mut timeline = wait(Timeline::load(&slow.archive)).unwrap();
+            let cut = wait(timeline.cut(None)).unwrap();
+            assert_eq!((cut.at, cut.points[0].index), (time(second), 7));
+            assert_eq!(wait(timeline.contains_at(cut.at, &acknowledged)), Ok(expected));
+        }
+        assert_eq!(store.restore(Some(30)).unwrap(), [fast.state(), slow.state()]);
+    }
 }
 
 #[test]

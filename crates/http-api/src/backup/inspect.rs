@@ -103,8 +103,7 @@ async fn create(
         if query.new_store {
             service.stores().adopt_new_store(&view).await?;
         }
-        let cut = service.create(&hub, Barrier { snapshot: query.snapshot }).await?;
-        let point = report::cut(&hub, &view.backup.url, &view.backup.archive, &cut);
+        let point = service.create(&hub, Barrier { snapshot: query.snapshot }).await?;
         Ok(BackupTaskResult { point: Some(point), ..BackupTaskResult::default() })
     })
 }

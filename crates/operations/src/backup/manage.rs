@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use archive::chain::{self, Chain};
-use archive::{Cut, Error, Timeline};
+use archive::{Archive, Error, Timeline, skews};
 use engine::catalog::HubView;
 use engine::partition::maintenance::{Barrier, Operation};
 use futures_util::future::{BoxFuture, join_all, try_join_all};
@@ -16,9 +16,13 @@ use runtime::observe::codes::{self, Code};
 
 use super::history::fork_error;
 use super::repair::StoreIdentity;
-use super::{BackupService, archiver};
+use super::{BackupService, archiver, report};
 
 const BARRIER_POLL: Duration = Duration::from_millis(100);
+/// The pauses before further barriers, until the slowest log time has passed the newest write and snapshot.
+const CLOCK_PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(250), skews::TOLERANCE];
+const CLOCKS_DIFFER: &str = "A restore without --at has every write acknowledged so far, but --at with this time may \
+    lack some or be refused. The usual cause is a clock change, after which the partitions' log times differ.";
 /// How long a status request waits for a partition's leader.
 const STATUS_WAIT: Duration = Duration::from_secs(3);
 /// Status matters most while the store is down, so it waits only briefly for it.
@@ -115,12 +119,44 @@ impl BackupService {
         })
     }
 
-    /// Returns once everything acknowledged before the call is restorable from the store alone.
+    /// Returns a restore point whose time selects everything acknowledged before the call, from the store alone.
     pub fn create<'a>(
         &'a self,
         name: &'a str,
         barrier: Barrier,
-    ) -> BoxFuture<'a, Result<Cut, OperationError>> {
+    ) -> BoxFuture<'a, Result<api::RestorePoint, OperationError>> {
+        Box::pin(async move {
+            let Flushed { url, archive, acknowledged } = self.flush(name, barrier).await?;
+            let mut pauses = CLOCK_PAUSES.into_iter();
+            loop {
+                let mut timeline = Timeline::load(&archive).await?;
+                let cut = timeline.cut(None).await?;
+                let mut indexes = cut.points.iter().zip(&acknowledged);
+                if let Some(partition) = indexes.position(|(point, index)| point.index < *index) {
+                    let why = format!("the store lacks entries that partition {partition} has uploaded");
+                    return Err(Error::Inconsistent(why).into());
+                }
+                let point = report::cut(name, &url, &archive.id, &cut);
+                if timeline.contains_at(cut.at, &acknowledged).await? {
+                    return Ok(point);
+                }
+                let Some(pause) = pauses.next() else {
+                    return Ok(api::RestorePoint { warnings: vec![CLOCKS_DIFFER.to_owned()], ..point });
+                };
+                tokio::time::sleep(pause).await;
+                if self.flush(name, Barrier::default()).await?.archive.id != archive.id {
+                    return Err(changed_meanwhile(name));
+                }
+            }
+        })
+    }
+
+    /// Uploads everything acknowledged before the call, together with what a restore of it needs.
+    pub(super) fn flush<'a>(
+        &'a self,
+        name: &'a str,
+        barrier: Barrier,
+    ) -> BoxFuture<'a, Result<Flushed, OperationError>> {
         Box::pin(async move {
             let (view, hub) = self.node.current_hub(name).await?;
             let archive = self.stores.archive_of(&view)?;
@@ -148,17 +184,24 @@ impl BackupService {
                 return Err(error);
             }
             self.stores.publish_catalog(Some(&view.backup.url)).await?;
-            let cut = Timeline::load(&archive).await?.cut(None).await?;
             self.stores.save_marks_everywhere().await;
-            match cut.points.iter().zip(acknowledged).position(|(point, index)| point.index < index) {
-                Some(partition) => Err(Error::Inconsistent(format!(
-                    "the store lacks entries that partition {partition} has uploaded"
-                ))
-                .into()),
-                None => Ok(cut),
-            }
+            Ok(Flushed { url: view.backup.url, archive, acknowledged })
         })
     }
+}
+
+/// What [`BackupService::flush`] has uploaded.
+pub(super) struct Flushed {
+    url: String,
+    archive: Archive,
+    /// By partition, an index beyond every write that was acknowledged before the call.
+    acknowledged: Vec<u64>,
+}
+
+fn changed_meanwhile(hub: &str) -> OperationError {
+    OperationError::RestoreRefused(format!(
+        "task hub {hub:?} or its backup was changed meanwhile; repeat the command"
+    ))
 }
 
 /// Completes the remedy in a store's error, which does not know the hub.
@@ -184,10 +227,7 @@ pub(super) async fn archive_barrier(
                 return Err(error);
             }
             if state.config.archive != view.backup.archive || hub.dispatch().is_closed() {
-                return Err(OperationError::RestoreRefused(format!(
-                    "task hub {:?} or its backup was changed meanwhile; repeat the command",
-                    view.name
-                )));
+                return Err(changed_meanwhile(&view.name));
             }
             if state.closed_archive == view.backup.archive {
                 return Err(OperationError::RestoreRefused(format!(

@@ -28,7 +28,7 @@ pub(super) fn millis(span: Duration) -> u64 {
 }
 
 /// A cut of the named archive.
-pub fn cut(hub: &str, url: &str, archive: &str, cut: &Cut) -> api::RestorePoint {
+pub(super) fn cut(hub: &str, url: &str, archive: &str, cut: &Cut) -> api::RestorePoint {
     api::RestorePoint {
         hub: hub.to_owned(),
         url: url.to_owned(),

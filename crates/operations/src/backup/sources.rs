@@ -81,7 +81,7 @@ impl BackupService {
         let is_lacking = matches!(found, Err(OperationError::Archive(Error::NoRestorePoint(_))));
         if is_lacking
             && selector.at.is_none_or(|at| at <= self.now())
-            && Box::pin(self.create(&selector.hub, Barrier::default())).await.is_ok()
+            && self.flush(&selector.hub, Barrier::default()).await.is_ok()
         {
             return self.archived_point(selector).await;
         }

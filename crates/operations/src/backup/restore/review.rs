@@ -10,7 +10,7 @@ use engine::catalog::Approval;
 use engine::catalog::backup::RestoreJob;
 use engine::partition::maintenance::Barrier;
 use engine::time::Timestamp;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use node::HubError;
 use procedures::OperationError;
 use runtime::observe::{codes, rfc3339};
@@ -114,19 +114,14 @@ impl BackupService {
     async fn common_points(&self, hubs: &[(Selector, Target)]) -> Result<Vec<RestorePoint>, OperationError> {
         let (mut points, mut selectors) = (Vec::new(), Vec::new());
         for (selector, _) in hubs {
-            let selector = Box::pin(self.follow_moves(selector)).await?;
-            if selector.from.is_none() && selector.archive.is_none() {
-                // Brings the newest cut and the preview up to date. A hub that is lost or down is restored without it.
-                drop(
-                    tokio::time::timeout(
-                        FLUSH_WAIT,
-                        Box::pin(self.create(&selector.hub, Barrier::default())),
-                    )
-                    .await,
-                );
-            }
-            points.push(self.restore_point(&selector).await?);
-            selectors.push(selector);
+            selectors.push(Box::pin(self.follow_moves(selector)).await?);
+        }
+        // An upload can heal an archive with a new snapshot. The second one takes the other hubs past its time.
+        if self.flush_all(&selectors).await && selectors.len() > 1 {
+            self.flush_all(&selectors).await;
+        }
+        for selector in &selectors {
+            points.push(self.restore_point(selector).await?);
         }
         if points.len() > 1 {
             let at = points.iter().map(|point| point.cut.at).min();
@@ -137,6 +132,13 @@ impl BackupService {
             }
         }
         Ok(points)
+    }
+
+    /// Brings the newest cuts and the previews up to date. Returns false if a hub is lost or down.
+    async fn flush_all(&self, selectors: &[Selector]) -> bool {
+        let own = selectors.iter().filter(|it| it.from.is_none() && it.archive.is_none());
+        let flushes = own.map(|it| tokio::time::timeout(FLUSH_WAIT, self.flush(&it.hub, Barrier::default())));
+        join_all(Vec::from_iter(flushes)).await.iter().all(|it| matches!(it, Ok(Ok(_))))
     }
 
     /// Plans the restore of a cluster.

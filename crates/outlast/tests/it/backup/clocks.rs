@@ -4,6 +4,7 @@ use jiff::Timestamp;
 
 use super::linked::wait_until_ready;
 use super::*;
+use crate::cluster::Cluster;
 use crate::program::given;
 use crate::until::until_it_is;
 
@@ -12,16 +13,62 @@ pub(super) fn set_clock(scratch: &Scratch, offset: &str) {
     replace_file(&scratch.join("clock"), offset);
 }
 
-/// Starts the node `data` with a wall clock that can be set.
-pub(super) fn start_at(bucket: &Bucket, scratch: &Scratch, offset: &str) -> Server {
+/// The settings of a node whose wall clock can be set.
+fn with_clock(scratch: &Scratch, offset: &str) -> Settings {
     set_clock(scratch, offset);
-    let faked = settings([
+    settings([
         ("LD_PRELOAD", given("OUTLAST_FAKETIME").display().to_string()),
         ("FAKETIME_TIMESTAMP_FILE", scratch.join("clock").display().to_string()),
         ("FAKETIME_NO_CACHE", "1".to_owned()),
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-    ]);
-    start_on(bucket, scratch, "data", faked)
+    ])
+}
+
+/// Starts the node `data` with a wall clock that can be set.
+pub(super) fn start_at(bucket: &Bucket, scratch: &Scratch, offset: &str) -> Server {
+    start_on(bucket, scratch, "data", with_clock(scratch, offset))
+}
+
+#[test]
+fn the_time_of_a_backup_selects_the_writes_of_a_leader_whose_clock_is_ahead() {
+    let scratch = Scratch::new();
+    let cluster = Cluster::of_each(&[FREQUENT, with_clock(&scratch, "+0.8"), FREQUENT]);
+    let server = cluster.nodes[0].server();
+    run(server, "hub create default --partitions 2");
+    cluster.has_leaders();
+    cluster.move_leader("0", "n1");
+    cluster.move_leader("1", "n2");
+    run(server, &format!("backup enable default --to {}", file_url(&scratch.join("store"))));
+    // First a snapshot is ahead of the other partition, and then the writes are.
+    for round in 0..2 {
+        (0..4).for_each(|number| start(server, "default", &format!("order-{round}-{number}")));
+        let point = run(server, "backup create default");
+        assert_eq!(point["warnings"], Value::Null);
+        let verified = run(server, &format!("backup verify default --at {}", point["at"].as_str().unwrap()));
+        assert_eq!(verified["instances"], 4 * (round + 1));
+    }
+}
+
+#[test]
+fn a_backup_warns_if_log_times_differ_too_much_for_its_time_to_select_it() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let mut server = start_at(&bucket, &scratch, "+3600");
+    run(&server, "hub create orders --partitions 2");
+    // After the correction, each partition continues from the time of its last entry.
+    let created = Timestamp::now();
+    until_it_is(Timestamp::now, |now| now.duration_since(created).as_secs() >= 8);
+    start(&server, "orders", "ahead");
+    server.stop();
+    set_clock(&scratch, "+0");
+    server.restart();
+    run(&server, "backup enable orders --to s3://bucket");
+    let point = run(&server, "backup create orders");
+    assert_eq!(run(&server, "backup verify orders")["instances"], 1);
+    // On a slow machine, the other partition has caught up meanwhile.
+    if !point["warnings"].to_string().contains("A restore without --at") {
+        let verify = format!("backup verify orders --at {}", point["at"].as_str().unwrap());
+        assert_eq!(run(&server, &verify)["instances"], 1);
+    }
 }
 
 #[test]

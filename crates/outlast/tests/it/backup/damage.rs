@@ -33,6 +33,18 @@ fn a_damaged_object_fails_the_restore_which_changes_nothing() {
 }
 
 #[test]
+fn hubs_are_restored_to_one_time_although_the_plan_has_to_heal_an_archive() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, &[]);
+    run(&server, "hub create billing --partitions 1");
+    start(&server, "billing", "invoice");
+    run(&server, &format!("backup enable billing --to {}", file_url(&scratch.join("other"))));
+    create(&server, "billing");
+    std::fs::remove_file(&objects(&store, "pages")[0]).unwrap();
+    run(&server, "hub restore billing orders --replace --yes");
+    assert_eq!([instances(&server, "billing"), instances(&server, "orders")], [["invoice"], ["first"]]);
+}
+
+#[test]
 fn a_store_that_loses_objects_is_reported_and_healed() {
     let BackedUp { server, store, scratch, .. } = BackedUp::start(1, &[]);
     start(&server, "orders", "second");
