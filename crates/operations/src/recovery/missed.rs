@@ -6,7 +6,7 @@ use api::{Omission, shell_word};
 use archive::history::{Cause, Histories, History, LOCATIONS_MAX, Record, incarnation};
 use archive::objects::CatalogSnapshot;
 use archive::{Bucket, Timeline, show_time};
-use engine::catalog::backup::Backups;
+use engine::catalog::backup::{Backups, RestoreJob, RestoreStage};
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage, Trigger};
 use engine::catalog::{CredentialView, HubView};
 use engine::time::Timestamp;
@@ -241,6 +241,15 @@ impl Recovered {
         self.hubs.iter().find(|it| it.name == name)
     }
 
+    /// Whether the hub was restored from this archive. Doing that again would discard its later writes.
+    fn has_restored(&self, name: &str, archive: &str) -> bool {
+        let is_since =
+            |it: &&RestoreJob| it.stage() == RestoreStage::Done && Timestamp::from(it.began) >= self.at;
+        let jobs = self.backups.restores.iter().filter(is_since).filter(|it| it.hub.name == name);
+        let own = self.local(name).and_then(|it| it.origin.as_ref());
+        jobs.map(|it| &it.origin).chain(own).any(|it| it.archive == archive)
+    }
+
     /// The recovery whose data the operator has kept.
     fn kept(&self, name: &str) -> Option<&RecoveryJob> {
         self.jobs.iter().find(|job| {
@@ -288,7 +297,7 @@ impl Recovered {
     ) -> Option<Omission> {
         let url = place.url;
         let (name, hub, local) = (&history.hub, shell_word(&history.hub), self.local(&history.hub));
-        if local.and_then(|it| it.origin.as_ref()).is_some_and(|it| it.archive == last.archive) {
+        if self.has_restored(name, &last.archive) {
             return None;
         }
         let (archive, at, cause) = (&last.archive, show_time(last.time()), last.cause().name());
@@ -352,6 +361,12 @@ impl Recovered {
     fn of_catalog(&self, lost: &CatalogSnapshot, urls: &[String]) -> Vec<Omission> {
         let mut found = Vec::new();
         for hub in lost.hubs.iter().filter(|it| !urls.contains(&it.url)) {
+            // The hub may have left that location since the recovery.
+            let is_known =
+                self.jobs.iter().any(|it| it.backup.is_enabled() && it.backup.archive == hub.archive);
+            if is_known || self.has_restored(&hub.name, &hub.archive) {
+                continue;
+            }
             if !hub.url.is_empty() {
                 let problem = format!("task hub {:?} has a newer backup at {}", hub.name, hub.url);
                 found.push(omission(problem, self.restore(&hub.name, &hub.url, &hub.archive)));
@@ -386,22 +401,50 @@ impl Recovered {
 
 #[cfg(test)]
 mod tests {
-    use engine::catalog::backup::LinkRow;
+    use archive::objects::CatalogHub;
+    use engine::catalog::backup::{BackupConfig, LinkRow};
 
     use super::*;
 
-    #[test]
-    fn a_linked_hub_leaves_its_link_before_it_is_replaced() {
-        let links = vec![LinkRow { hub: "a".to_owned(), ..LinkRow::default() }];
-        let recovered = Recovered {
+    fn recovered(backups: Backups) -> Recovered {
+        Recovered {
             plan: String::new(),
             at: Timestamp::ZERO,
             audit_number: 0,
             hubs: Vec::new(),
-            backups: Backups { links, ..Backups::default() },
+            backups,
             credentials: Vec::new(),
             jobs: Vec::new(),
-        };
+        }
+    }
+
+    #[test]
+    fn an_archive_that_was_restored_or_recovered_is_not_offered_again() {
+        let hub =
+            CatalogHub { name: "a".into(), url: "s3://b".into(), archive: "x".into(), ..Default::default() };
+        let lost = CatalogSnapshot { hubs: vec![hub], ..CatalogSnapshot::default() };
+        let is_offered = |it: &Recovered| it.of_catalog(&lost, &[])[0].problem.contains("has a newer backup");
+        for (name, stage, expected) in [
+            ("a", RestoreStage::Done, false),
+            ("a", RestoreStage::Failed, true),
+            ("copy", RestoreStage::Done, true),
+        ] {
+            let mut job = RestoreJob { stage: stage.into(), ..RestoreJob::default() };
+            (job.hub.name, job.origin.archive) = (name.into(), "x".into());
+            assert_eq!(
+                is_offered(&recovered(Backups { restores: vec![job], ..Backups::default() })),
+                expected
+            );
+        }
+        let backup = BackupConfig { url: "s3://b".into(), archive: "x".into(), ..BackupConfig::default() };
+        let jobs = vec![RecoveryJob { backup, ..RecoveryJob::default() }];
+        assert!(!is_offered(&Recovered { jobs, ..recovered(Backups::default()) }));
+    }
+
+    #[test]
+    fn a_linked_hub_leaves_its_link_before_it_is_replaced() {
+        let links = vec![LinkRow { hub: "a".to_owned(), ..LinkRow::default() }];
+        let recovered = recovered(Backups { links, ..Backups::default() });
         let before =
             ["a --archive x --replace", "a --archive x --as c", "b --archive x --replace"].map(|rest| {
                 recovered.unlink(&omission(String::new(), format!("outlast hub restore {rest}")))?.remedy
