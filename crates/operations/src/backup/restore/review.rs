@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{BackupTaskResult, PlannedClusterRestore, PlannedRestore};
-use archive::show_time;
 use archive::stage::Meter;
+use archive::{Error, show_time};
 use engine::catalog::Approval;
 use engine::catalog::backup::RestoreJob;
 use engine::partition::maintenance::Barrier;
@@ -34,6 +34,9 @@ const NOT_IN_BACKUP: &str = "Not brought back: an unknown number of writes after
 
 const LATEST_NOTE: &str =
     "The latest restore point is complete up to the time shown, and may also hold later writes.";
+
+const ONE_LOCATION: &str =
+    "--from applies to all hubs, so restore those of each location separately, with the same --at";
 
 /// Restores that wait for the operator's confirmation.
 #[derive(Debug)]
@@ -121,7 +124,14 @@ impl BackupService {
             self.flush_all(&selectors).await;
         }
         for selector in &selectors {
-            points.push(self.restore_point(selector).await?);
+            points.push(self.restore_point(selector).await.map_err(|error| match error {
+                OperationError::Archive(Error::NoRestorePoint(why))
+                    if hubs.len() > 1 && why.contains("--from") =>
+                {
+                    Error::NoRestorePoint(format!("{why}. {ONE_LOCATION}")).into()
+                }
+                other => other,
+            })?);
         }
         if points.len() > 1 {
             let at = points.iter().map(|point| point.cut.at).min();
