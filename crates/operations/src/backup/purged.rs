@@ -83,7 +83,11 @@ impl BackupService {
             let (mut undo, coverage) = Box::pin(log.read(&spans, end, undo)).await.map_err(interrupted)?;
             undo.flush().await.map_err(interrupted)?;
             let earlier = began.map(|at| Omission {
-                problem: format!("the backup began at {}, so it holds no earlier purge", show_time(at)),
+                problem: format!(
+                    "the backup began at {}, so it holds no earlier purge{}",
+                    show_time(at),
+                    log.unread_locations()
+                ),
                 remedy: None,
             });
             Ok(PurgedRestore {

@@ -76,11 +76,15 @@ pub(super) fn preceding(mut spans: Vec<Span>, recent: &[Span]) -> Vec<Span> {
     spans
 }
 
-/// The first record of each archive.
+/// The first record of each archive. A derived one takes its hub from a later record of that archive.
 pub(super) fn founding_records(all: &[Record]) -> Vec<Record> {
     let (mut records, mut was_deleted) = (Vec::<Record>::new(), false);
     for record in all.iter().filter(|it| it.cause() != Cause::Expired) {
-        if records.iter().all(|it| it.archive != record.archive) {
+        if let Some(first) = records.iter_mut().find(|it| it.archive == record.archive) {
+            if first.is_derived && first.incarnation.is_empty() {
+                first.incarnation.clone_from(&record.incarnation);
+            }
+        } else {
             // A copy of another hub has nothing to do with the deleted hub that had its name.
             if was_deleted && !record.parent.is_empty() && all.iter().all(|it| it.archive != record.parent) {
                 records.clear();
@@ -270,8 +274,18 @@ impl Ancestry {
     pub(super) fn is_relation_known(&self, archive: &str, current: &str) -> bool {
         let kept = self.leading_to(current);
         let mut later = self.0.iter().skip_while(|it| it.archive != archive);
-        kept.iter().any(|it| it.archive == archive)
-            || !later.any(|it| it.is_derived && kept.iter().any(|span| span.archive == it.archive))
+        let is_kept = |archive: &str| kept.iter().any(|it| it.archive == archive);
+        is_kept(archive)
+            || !(later.any(|it| it.is_derived && is_kept(&it.archive))
+                || self.may_have_moved(archive, &kept[0].archive))
+    }
+
+    /// Whether a hub may have moved its backup from `archive` to `root`, although no record shows that.
+    fn may_have_moved(&self, archive: &str, root: &str) -> bool {
+        let Some(at) = self.position(root) else { return false };
+        let is_hub_known = |it: usize| it > at || !self.0[it].incarnation.is_empty();
+        (self.0[at].is_derived || !self.0[at].former_locations.is_empty())
+            && !self.position(archive).is_some_and(is_hub_known)
     }
 
     /// The first archive whose discarded requests a receipt lists, if its window begins in `first`.
@@ -350,6 +364,16 @@ mod tests {
         let covered = [window, ancestry.leading_to("c")].concat();
         assert_eq!(ranges(&ancestry.beyond("a", &covered), 0), [("a", 20, LOG_END)]);
         assert_eq!(ranges(&ancestry.rolled_back("c", &["b".to_owned()]).unwrap(), 0), [("a", 10, LOG_END)]);
+    }
+
+    #[test]
+    fn a_hub_that_has_moved_may_contain_an_archive_whose_history_is_missing() {
+        let moved = Record { former_locations: vec!["s3://a".into()], ..restored("b", "", 0) };
+        let derived = Record { is_derived: true, ..restored("b", "", 0) };
+        for (root, is_known) in [(restored("b", "", 0), true), (moved, false), (derived, false)] {
+            let ancestry = Ancestry::new(vec![root, restored("c", "a", 10), restored("d", "b", 20)]);
+            assert_eq!(["a", "b", "c"].map(|it| ancestry.is_relation_known(it, "d")), [is_known, true, true]);
+        }
     }
 
     #[test]

@@ -253,6 +253,27 @@ impl HubLog<'_> {
         })
     }
 
+    /// The same for an archive that the hub may have left by a move whose record is missing.
+    pub(super) fn unrecorded_overlap(&self, archive: &str) -> Option<String> {
+        let advice = ". Choose a window with --since, or add --again to risk repeating requests";
+        self.unrecorded(archive).map(|why| why + advice)
+    }
+
+    /// For a window that the operator has chosen in such an archive.
+    pub(super) fn overlap_warning(&self, archive: &str) -> Option<String> {
+        self.unrecorded(archive).map(|why| why + ". A request that the hub already has may take effect twice")
+    }
+
+    fn unrecorded(&self, archive: &str) -> Option<String> {
+        let why = format!("no readable record shows how much of archive {archive} the hub contains");
+        (!self.ancestry.is_relation_known(archive, &self.current)).then(|| why + &self.unread_locations())
+    }
+
+    /// A clause for each of the hub's locations that cannot be read.
+    pub(in crate::backup) fn unread_locations(&self) -> String {
+        self.moves.unread.iter().map(|(url, why)| format!("; {url} cannot be read: {why}")).collect()
+    }
+
     /// The last archive of a hub whose backup is disabled, and since when only a copy of its cluster can write to it.
     pub(super) async fn disabled_since(
         &self,

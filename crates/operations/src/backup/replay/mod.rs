@@ -97,6 +97,7 @@ impl BackupService {
                     .warnings
                     .extend(Box::pin(self.mark_repeats(own, &target, &mut found, options)).await?);
             }
+            receipt.warnings.extend(selector.at.and_then(|_| own.overlap_warning(&window[0].archive)));
             if options.again || !target.backup.is_enabled() {
                 receipt
                     .warnings
@@ -188,7 +189,7 @@ impl BackupService {
             }
             if !log.ancestry.is_relation_known(archive, &log.current) {
                 return Err(OperationError::RestoreRefused(format!(
-                    "an earlier release did not record how much of archive {archive} the hub contains; add --since"
+                    "no readable record shows how much of archive {archive} the hub contains; add --since"
                 )));
             }
             if request.options.into.is_some() && *archive == log.current {
@@ -236,7 +237,9 @@ impl BackupService {
             let (mut spans, mut skipped) = (Vec::new(), Vec::new());
             let avoids_repeats = !request.options.again && request.options.into.is_none();
             for span in &*window {
-                match log.unknown_overlap(&span.archive).filter(|_| avoids_repeats) {
+                let unrecorded =
+                    || log.unrecorded_overlap(&span.archive).filter(|_| request.is_default_window());
+                match log.unknown_overlap(&span.archive).or_else(unrecorded).filter(|_| avoids_repeats) {
                     Some(problem) => skipped.push(Omission { problem, remedy: None }),
                     None => spans.push(span.clone()),
                 }

@@ -60,13 +60,19 @@ impl Moves {
             let (earlier, later) = records.split_at_mut(at);
             let record = &mut later[0];
             let is_same_hub =
-                |it: &&Record| it.incarnation == record.incarnation && it.cause() != Cause::Abandoned;
-            if let Some(left) = earlier.iter().rfind(is_same_hub)
+                |it: &&mut Record| it.incarnation == record.incarnation && it.cause() != Cause::Abandoned;
+            if let Some(left) = earlier.iter_mut().rfind(is_same_hub)
                 && !record.is_derived
                 && !matches!(record.cause(), Cause::Forked | Cause::Abandoned)
                 && left.lineage == record.lineage
                 && self.locations.get(&left.archive) != self.locations.get(&record.archive)
             {
+                // A derived record lacks the restore or recovery, so only this one shows it.
+                let has_rollback = !record.cut.is_empty() || !record.recovered.is_empty();
+                if left.is_derived && has_rollback && record.parent != left.archive {
+                    let Record { parent, cut, cut_at, recovered, tails, .. } = record.clone();
+                    *left = Record { parent, cut, cut_at, recovered, tails, ..left.clone() };
+                }
                 record.set_cause(Cause::Enabled);
                 (record.parent, record.cut, record.cut_at) = (left.archive.clone(), Vec::new(), None);
                 record.recovered.clear();
@@ -81,6 +87,8 @@ impl ObjectStores {
     pub(super) async fn join_moves(&self, url: &str, history: &History, records: &mut Vec<Record>) -> Moves {
         let (mut moves, mut search) = (Moves::default(), LocationSearch::new(url));
         moves.follow(history, &mut search);
+        // A history may be related only through one that is read later.
+        let mut unjoined = Vec::<(String, History)>::new();
         loop {
             let urls = Vec::from_iter(std::iter::from_fn(|| search.next_url()));
             if urls.is_empty() {
@@ -92,22 +100,20 @@ impl ObjectStores {
             for (read, url) in join_all(reads).await.into_iter().zip(&urls) {
                 let read = read.map_err(|_| format!("no response within {LOCATION_WAIT:?}"));
                 match read.and_then(|it| it.map_err(|why| why.to_string())) {
-                    Ok(histories) => {
-                        for other in &histories.all {
-                            let founding = founding_records(&other.records);
-                            if shares_a_hub(&founding, records) {
-                                moves.follow(other, &mut search);
-                                moves.merge(records, founding, url);
-                            }
-                        }
-                    }
+                    Ok(histories) => unjoined.extend(histories.all.into_iter().map(|it| (url.clone(), it))),
                     Err(why) => drop(moves.unread.insert(url.clone(), why)),
                 }
+            }
+            while let Some(at) = unjoined.iter().position(|it| shares_a_hub(&it.1, records)) {
+                let (url, other) = unjoined.remove(at);
+                moves.follow(&other, &mut search);
+                moves.merge(records, founding_records(&other.records), &url);
             }
         }
     }
 }
 
-fn shares_a_hub(some: &[Record], others: &[Record]) -> bool {
-    some.iter().any(|it| !it.is_derived && others.iter().any(|other| other.incarnation == it.incarnation))
+fn shares_a_hub(history: &History, records: &[Record]) -> bool {
+    let mut hubs = founding_records(&history.records).into_iter().map(|it| it.incarnation);
+    hubs.any(|hub| !hub.is_empty() && records.iter().any(|it| it.incarnation == hub))
 }

@@ -40,6 +40,7 @@ pub(super) fn add_missed_recoveries(
         let closed = &job.backup.archive;
         let follows = |it: &Record| {
             it.incarnation == incarnation
+                && !it.is_derived
                 && it.lineage >= job.lineage
                 && it.archive != *closed
                 && !matches!(it.cause(), Cause::Abandoned | Cause::Forked)

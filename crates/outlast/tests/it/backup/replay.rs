@@ -100,6 +100,37 @@ fn a_replay_after_a_restore_from_another_location_skips_what_preceded_the_move()
 }
 
 #[test]
+fn a_replay_after_restores_from_two_former_locations_repeats_nothing() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", FREQUENT);
+    back_up(&server, 1, "s3://early");
+    start(&server, "orders", "before");
+    let before = create(&server, "orders");
+    let leave_for = |next: &str, (from, at): (&str, &str)| {
+        run(&server, &format!("hub restore orders --from {from} --at {at} --replace --no-preview --yes"));
+        run(&server, "hub thaw orders --yes");
+        create(&server, "orders");
+        run(&server, &format!("backup enable orders --to {next}"));
+        create(&server, "orders");
+    };
+    run(&server, "backup enable orders --to s3://middle");
+    let moved = create(&server, "orders");
+    leave_for("s3://late", ("s3://early", &before));
+    start(&server, "orders", "between");
+    leave_for("s3://late", ("s3://middle", &moved));
+
+    bucket.deny("data", &["early", "histories/"]);
+    let receipt = incomplete(&server);
+    assert!(receipt["unknown"].to_string().contains("s3://early cannot be read"), "{receipt}");
+    assert_eq!(field(&receipt["commands"], "id"), ["between"]);
+    let undo = format!("instance restore --hub orders --purged-since {before} --yes");
+    refused(&server, &undo, "s3://early cannot be read");
+    bucket.deny("data", &[]);
+    run(&server, &undo);
+    assert_eq!(field(&run(&server, "backup replay orders --yes")["commands"], "id"), ["between"]);
+}
+
+#[test]
 fn a_replay_and_its_repeat_follow_a_backup_through_its_locations() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let server = clocks::start_at(&bucket, &scratch, "+0");

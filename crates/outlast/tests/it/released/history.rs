@@ -84,6 +84,30 @@ fn the_owner_of_a_released_history_replays_and_continues_it() {
 }
 
 #[test]
+fn a_replay_follows_a_released_archive_to_its_new_location() {
+    let (mut nodes, points) = unpack();
+    nodes.start();
+    let owner = &nodes.servers[0];
+    let listed = |options: &str| {
+        let receipt = run(owner, &format!("backup replay orders --dry-run{options}"));
+        Vec::from_iter(receipt["commands"].as_array().unwrap().iter().map(|it| it["id"].clone()))
+    };
+    let (before, _) = write_and_back_up(owner, "upgraded");
+    run(owner, &format!("backup enable orders --to {STORE}-second"));
+    run(owner, "backup create orders");
+    let (after, _) = write_and_back_up(owner, "moved");
+    assert_eq!(listed(""), ["successor-undone"]);
+    assert_eq!(listed(&format!(" --since {} --again", points[5].0)), ["upgraded", "moved"]);
+
+    for options in [format!("--from {STORE} --at {before}"), format!("--at {after}")] {
+        run(owner, &format!("hub restore orders {options} --replace --no-preview --yes"));
+        run(owner, "hub thaw orders --yes");
+        run(owner, "backup create orders");
+    }
+    assert_eq!(listed(""), [""; 0]);
+}
+
+#[test]
 fn a_new_cluster_takes_over_a_released_history_and_fences_its_owner() {
     let (mut nodes, mut points) = unpack();
     std::fs::remove_dir_all(nodes.scratch.join("n2")).unwrap();

@@ -178,6 +178,28 @@ fn an_upgraded_hub_ends_its_history_in_the_locations_that_it_has_left() {
 }
 
 #[test]
+fn a_replay_repeats_nothing_from_before_a_move_that_has_no_record() {
+    let mut nodes = unpack();
+    nodes.start();
+    let source = &nodes.servers[0];
+    let own = run(source, "backup create orders")["archive"].as_str().unwrap().to_owned();
+    for options in [format!("--from {STORE}-first"), format!("--archive {own}")] {
+        run(source, &format!("hub restore orders {options} --replace --no-preview --yes"));
+        run(source, "hub thaw orders --yes");
+        run(source, "backup create orders");
+    }
+    assert_eq!(instances(source, "orders"), ["after", "before"]);
+    let receipt = run(source, "backup replay orders --dry-run");
+    assert_eq!(receipt["commands"].as_array().map(Vec::len), Some(0), "{receipt}");
+    assert!(receipt["unknown"].to_string().contains("no readable record shows"), "{receipt}");
+    let list = run(source, &format!("backup list orders --from {STORE}-first"));
+    let since = list["archives"][0]["ranges"][0]["from"].as_str().unwrap();
+    let receipt =
+        run(source, &format!("backup replay orders --from {STORE}-first --since {since} --dry-run"));
+    assert!(receipt["warnings"].to_string().contains("twice"), "{receipt}");
+}
+
+#[test]
 fn an_upgraded_hub_yields_to_a_released_takeover_only_if_that_cluster_runs() {
     let mut nodes = unpack();
     nodes.start();
