@@ -286,6 +286,7 @@ impl World {
     }
 
     fn back_up_elsewhere(&mut self) {
+        self.former_urls.push(self.url());
         self.bucket = self.new_name("bucket");
         self.enable_backup();
         // They are in the old location.

@@ -23,6 +23,8 @@ pub(super) enum Operation {
     Snapshot,
     /// `hub restore --replace` to a listed point.
     Replace,
+    /// The same from a location that the backup has left.
+    ReplaceFromFormer,
     /// `hub restore --as` from a listed point.
     RestoreCopy,
     /// The owner is killed, and a new cluster runs `cluster restore`.
@@ -93,6 +95,8 @@ pub(super) struct Plan {
     has_links: bool,
     /// Whether the backup may move without a link. Seeds from 100,000 on do.
     has_moves: bool,
+    /// Whether restores may read former locations. Seeds from 2,000,000 on do, unless they have links.
+    reads_former: bool,
 }
 
 impl Plan {
@@ -103,8 +107,9 @@ impl Plan {
             3 => Topology::SingleCopy,
             _ => Topology::Standalone,
         };
-        let mut plan =
-            Self { topology, steps: Vec::new(), has_links: seed % 20 >= 10, has_moves: seed >= 100_000 };
+        let (has_links, has_moves) = (seed % 20 >= 10, seed >= 100_000);
+        let reads_former = seed >= 2_000_000 && !has_links;
+        let mut plan = Self { topology, steps: Vec::new(), has_links, has_moves, reads_former };
         for _ in 0..rng.random_range(5..=15) {
             let operation = plan.weights().choose_weighted(&mut rng, |it| it.1).unwrap().0;
             let faults = [Fault::Outage, Fault::ReadOnly, Fault::LostReplies];
@@ -131,8 +136,12 @@ impl Plan {
         let is_node_down = self.ran_since(&[LoseNode, RecoverPartitions], &[ReturnNode]);
         // Three nodes are expensive, so such a cluster loses one before it is given up.
         let may_move = !has_three || self.ran_since(&[LoseNode, RecoverPartitions], &[]);
-        let rollbacks =
-            [&failovers[..], &restores, &[Replace, FailBack, RecoverPartitions, RecoverCluster]].concat();
+        let rollbacks = [
+            &failovers[..],
+            &restores,
+            &[Replace, ReplaceFromFormer, FailBack, RecoverPartitions, RecoverCluster],
+        ]
+        .concat();
         let has_copy = self.ran_since(&[Crash], &[ReturnCopy, MoveBackup, LoseRegion])
             && (self.has_links
                 || self.ran_since(&rollbacks, &[Crash])
@@ -153,6 +162,7 @@ impl Plan {
             (Write, 2, true),
             (Snapshot, 2, true),
             (Replace, 6, !is_linked),
+            (ReplaceFromFormer, 14, self.reads_former && self.ran_since(&[MoveUnlinked], &[])),
             (RestoreCopy, 1, true),
             (RestoreCluster, 2, may_move && !is_owner_away),
             (TakeOver, 1, may_move && !is_linked),
@@ -176,7 +186,11 @@ impl Plan {
             (ForceDelete, 2, has_standby),
             (SplitBrain, 2, has_standby),
             (MoveBackup, 2, has_standby),
-            (MoveUnlinked, if is_node_down { 12 } else { 4 }, self.has_moves && !is_linked),
+            (
+                MoveUnlinked,
+                if is_node_down || self.reads_former { 12 } else { 4 },
+                self.has_moves && !is_linked,
+            ),
             (LoseStore, 3, has_standby),
             (LoseRegion, 3, has_standby),
             (ReturnOwner, 20, is_owner_away),

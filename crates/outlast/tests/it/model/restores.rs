@@ -61,9 +61,29 @@ impl World {
     }
 
     pub(super) fn replace(&mut self) {
-        self.history.may_lack_log |= self.fault.is_some_and(|it| it != Fault::LostReplies);
         let source = self.pick_source();
-        let (plan, state) = self.replace_from(&source);
+        self.replace_and_thaw(&source);
+    }
+
+    /// Restores a bound of a range in a former location.
+    pub(super) fn replace_from_former(&mut self) {
+        let index = self.pick(self.former_urls.len());
+        let (url, mut sources) = (self.former_urls[index].clone(), Vec::new());
+        let request = format!("GET hubs/orders/backup/archives?from={url}");
+        let list = self.must("backup list --from", &|it| it.send(&request, &Value::Null));
+        for listed in items(&list["archives"]) {
+            if self.history.branches.iter().any(|it| it.archive == listed["archive"]) {
+                let bounds = items(&listed["ranges"]).iter().flat_map(|it| [&it["from"], &it["to"]]);
+                sources.extend(bounds.map(|at| json!({"from": url, "archive": listed["archive"], "at": at})));
+            }
+        }
+        let index = self.pick(sources.len());
+        self.replace_and_thaw(sources.get(index).unwrap_or(&json!({})));
+    }
+
+    fn replace_and_thaw(&mut self, source: &Value) {
+        self.history.may_lack_log |= self.fault.is_some_and(|it| it != Fault::LostReplies);
+        let (plan, state) = self.replace_from(source);
         self.thaw(state);
         let (preview, lost) = (&plan["preview"], &self.history.rolled_back);
         let changes = &preview["instances"];

@@ -44,6 +44,8 @@ pub(super) struct World {
     pub(super) store: Store,
     /// Where the owner backs up.
     pub(super) bucket: String,
+    /// The locations that the backup has left.
+    pub(super) former_urls: Vec<String>,
     /// The bucket that returns with the old owner.
     pub(super) lost_bucket: Option<String>,
     /// The backup location when a node was last lost.
@@ -73,6 +75,7 @@ impl World {
             topology,
             store,
             bucket: "bucket".to_owned(),
+            former_urls: Vec::new(),
             lost_bucket: None,
             stale_url: String::new(),
             fault: None,
@@ -102,6 +105,7 @@ impl World {
             Operation::Write => self.write(),
             Operation::Snapshot => self.back_up("?snapshot=true"),
             Operation::Replace => self.replace(),
+            Operation::ReplaceFromFormer => self.replace_from_former(),
             Operation::RestoreCopy => self.restore_copy(),
             Operation::RestoreCluster => self.restore_cluster(),
             Operation::TakeOver => self.take_over(),
