@@ -288,6 +288,11 @@ impl Ancestry {
             && !self.position(archive).is_some_and(is_hub_known)
     }
 
+    /// Whether the records show `archive` before `other`.
+    pub(super) fn precedes(&self, archive: &str, other: &str) -> bool {
+        self.position(archive).zip(self.position(other)).is_some_and(|(at, other)| at < other)
+    }
+
     /// The first archive whose discarded requests a receipt lists, if its window begins in `first`.
     ///
     /// A cluster that takes a hub back also gives up what it had accepted after it lost the hub.

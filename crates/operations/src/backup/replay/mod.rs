@@ -345,9 +345,13 @@ async fn left_out(
     log: &HubLog<'_>,
     window: &[Span],
 ) -> Result<Vec<DiscardedBranch>, OperationError> {
-    let (covered, mut branches) = ([window, &log.ancestry.leading_to(&log.current)].concat(), Vec::new());
+    let kept = log.ancestry.leading_to(&log.current);
+    let (covered, mut branches) = ([window, &kept].concat(), Vec::new());
     let first = log.ancestry.first_affected(&window[0].archive, &log.current);
-    let mut spans = log.ancestry.beyond(first, &covered);
+    // Nobody may have replayed what the restores and recoveries before the last one have discarded.
+    let mut earlier = kept.iter().map(|it| &*it.archive).filter(|_| request.is_default_window());
+    let oldest = earlier.find(|it| log.ancestry.precedes(it, first)).unwrap_or(first);
+    let mut spans = log.ancestry.beyond(oldest, &covered);
     // Of one archive, only the branches that descend from it are of interest.
     if let Some(archive) = &request.selector.archive {
         let descends =
@@ -356,8 +360,16 @@ async fn left_out(
         spans.extend(log.ancestry.before_fork(archive, &covered));
     }
     for span in spans {
-        let (tally, coverage) = log.read(std::slice::from_ref(&span), None, Tally::default()).await?;
-        let requests = coverage.unknown.is_empty().then_some(tally.requests);
+        let is_earlier = log.ancestry.precedes(&span.archive, first);
+        if is_earlier && matches!(log.open(&span.archive).await, Ok(Err(archive::Error::Missing(_)))) {
+            continue;
+        }
+        let requests = match log.read(std::slice::from_ref(&span), None, Tally::default()).await {
+            Ok((tally, coverage)) => coverage.unknown.is_empty().then_some(tally.requests),
+            // The window does not need that store.
+            Err(_) if is_earlier => None,
+            Err(error) => return Err(error),
+        };
         let (hub, archive) = (&request.selector.hub, api::shell_word(&span.archive));
         let is_known = log.ancestry.is_relation_known(&span.archive, &log.current)
             && log.unknown_overlap(&span.archive).is_none();

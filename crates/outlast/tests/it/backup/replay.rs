@@ -131,6 +131,25 @@ fn a_replay_after_restores_from_two_former_locations_repeats_nothing() {
 }
 
 #[test]
+fn a_replay_lists_what_an_earlier_restore_has_discarded_until_that_expires() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
+    start(&server, "orders", "discarded");
+    let archive = own_archive(&server);
+    replace(&server, &first);
+    let later = create(&server, "orders");
+    start(&server, "orders", "between");
+    replace(&server, &later);
+
+    let receipt = run(&server, "backup replay orders --yes");
+    assert_eq!(field(&receipt["commands"], "id"), ["between"]);
+    assert_eq!(receipt["left_out"][0]["requests"], 1, "{receipt}");
+    run_remedy(&server, &receipt["left_out"][0]);
+    assert_eq!(instances(&server, "orders"), ["between", "discarded", "first"]);
+    run(&server, &format!("backup expire orders --archive {archive} --yes"));
+    assert_eq!(run(&server, "backup replay orders --dry-run")["left_out"], json!([]));
+}
+
+#[test]
 fn a_replay_and_its_repeat_follow_a_backup_through_its_locations() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let server = clocks::start_at(&bucket, &scratch, "+0");
