@@ -88,7 +88,7 @@ impl ObjectStores {
         let (mut moves, mut search) = (Moves::default(), LocationSearch::new(url));
         moves.follow(history, &mut search);
         // A history may be related only through one that is read later.
-        let mut unjoined = Vec::<(String, History)>::new();
+        let mut unjoined = Vec::<(Vec<Record>, History, String)>::new();
         loop {
             let urls = Vec::from_iter(std::iter::from_fn(|| search.next_url()));
             if urls.is_empty() {
@@ -100,20 +100,23 @@ impl ObjectStores {
             for (read, url) in join_all(reads).await.into_iter().zip(&urls) {
                 let read = read.map_err(|_| format!("no response within {LOCATION_WAIT:?}"));
                 match read.and_then(|it| it.map_err(|why| why.to_string())) {
-                    Ok(histories) => unjoined.extend(histories.all.into_iter().map(|it| (url.clone(), it))),
+                    Ok(histories) => unjoined.extend(
+                        histories.all.into_iter().map(|it| (founding_records(&it.records), it, url.clone())),
+                    ),
                     Err(why) => drop(moves.unread.insert(url.clone(), why)),
                 }
             }
-            while let Some(at) = unjoined.iter().position(|it| shares_a_hub(&it.1, records)) {
-                let (url, other) = unjoined.remove(at);
+            while let Some(at) = unjoined.iter().position(|it| shares_a_hub(&it.0, records)) {
+                let (founding, other, url) = unjoined.remove(at);
                 moves.follow(&other, &mut search);
-                moves.merge(records, founding_records(&other.records), &url);
+                moves.merge(records, founding, &url);
             }
         }
     }
 }
 
-fn shares_a_hub(history: &History, records: &[Record]) -> bool {
-    let mut hubs = founding_records(&history.records).into_iter().map(|it| it.incarnation);
-    hubs.any(|hub| !hub.is_empty() && records.iter().any(|it| it.incarnation == hub))
+fn shares_a_hub(some: &[Record], others: &[Record]) -> bool {
+    some.iter().any(|it| {
+        !it.incarnation.is_empty() && others.iter().any(|other| other.incarnation == it.incarnation)
+    })
 }
