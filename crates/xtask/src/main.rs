@@ -20,6 +20,7 @@ const USAGE: &str = "\
 usage: cargo xtask <task>
   test                run the tests that need only Rust and a C compiler
   test --all          run the full gate, as CI does
+  test AREA...        run the unit and black-box tests of the named areas (see test --list)
   test SECTION...     run the named sections (see test --list)
   fix [PACKAGE...]    format, and regenerate reference pages and expected outputs
   tidy                check the source rules
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
     let rest: Vec<String> = arguments.collect();
     let outcome = match task.as_str() {
         "test" => test::run(&rest),
+        test::lanes::TASK => test::run_section(&rest),
         "fix" => fix::run(&rest),
         "tidy" => tidy::run(),
         "sdk-api" => tidy::sdk_api::print(),

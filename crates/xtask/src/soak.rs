@@ -17,11 +17,13 @@ const LEDGER: &str = "soak.tsv";
 const HEADER: &str = "program\tshape\tfrom\tseeds\toutcome\n";
 const MINUTES: u64 = 60;
 /// Seeds per batch of each shape. The shapes take turns.
-const SHAPES: [(&str, u64); 6] = [
+const SHAPES: [(&str, u64); 8] = [
     ("--voters 1", 2_000),
     ("--voters 3", 1_000),
     ("--clusters", 500),
     ("--flapping", 200),
+    ("--upgrades", 500),
+    ("--links", 200),
     ("--backups", 500),
     ("--recoveries", 500),
 ];
@@ -37,7 +39,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         [minutes] => minutes.parse().with_context(|| format!("minutes are a number, not {minutes:?}"))?,
         _ => bail!("soak takes a number of minutes and nothing else"),
     };
-    cargo(&["build", "--profile=ci", "--package", "outlast-sim"]).succeed()?;
+    cargo(&["build", "--package", "outlast-sim"]).succeed()?;
     let commit = program("git").args(&["describe", "--always", "--dirty"]).output()?;
     let (ledger, began) = (target().join(LEDGER), Instant::now());
     println!("ledger: {}", ledger.display());
@@ -62,7 +64,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 /// Runs a batch, and returns `clean` or the failed seed.
 fn seeds_of(shape: &str, from: u64, seeds: u64) -> Result<String> {
     let mut failed = None;
-    let run = program(target().join("ci/sim"))
+    let run = program(target().join("debug/sim"))
         .args(&["--from", &from.to_string(), "--seeds", &seeds.to_string(), "--cover-within", "4000"])
         .args(&shape.split(' ').collect::<Vec<_>>());
     let status = run.lines(LIMIT, |line| {

@@ -8,14 +8,17 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
+use super::areas::Area;
 use super::tally::Tally;
 use super::tools::{Missing, Tool};
 use super::{LIMIT, build, go, java, sdks};
-use crate::process::Program;
-use crate::repository::in_target;
+use crate::process::{Program, program};
+use crate::repository::{in_target, root};
 
 /// Tests of released formats, a cluster, backup and restore that need nothing but the binary.
 const BASIC: &[&str] = &["released::", "stateful::clustered::", "backup::damage::", "backup::directory::"];
+/// Modules that another section or task runs.
+pub(super) const ELSEWHERE: [&str; 2] = ["namespaces", "upgrade"];
 /// The tests mostly wait, so more of them run than a small machine has cores.
 const THREADS: &str = "--test-threads=4";
 
@@ -37,19 +40,31 @@ const PROVIDERS: &[Provider] = &[
     ("OUTLAST_EXAMPLES", build::examples),
 ];
 
-/// Prepares `cargo test` for the black-box tests.
-pub(super) fn tests() -> Program {
-    build::workspace("test").args(&["--test", "it"])
+/// Prepares the black-box tests, started through the command `runner` unless that is empty.
+pub(super) fn tests(runner: &[&str]) -> Result<Program> {
+    let tests = program("env").args(runner).args(&[build::binary(build::BLACKBOX)?]);
+    Ok(tests.directory(&root().join("crates/outlast")))
 }
 
 pub(super) fn basic(tally: &mut Tally) -> Result<()> {
-    tally.harness(tests().args(&["--", THREADS]).args(BASIC), LIMIT)
+    tally.harness(tests(&[])?.args(&[THREADS]).args(BASIC), LIMIT)
 }
 
-/// All tests that no other section or task runs.
-pub(super) fn rest(tally: &mut Tally) -> Result<()> {
-    let others = BASIC.iter().chain(&["namespaces::", "upgrade::"]).map(|name| format!("--skip={name}"));
-    run(tally, tests().args(&["--", THREADS]).args(&Vec::from_iter(others)), PROVIDERS)
+/// The tests of these areas, or without any, all tests that no other section or task runs.
+pub(super) fn rest(tally: &mut Tally, areas: &[&Area]) -> Result<()> {
+    let mut filters = Vec::from_iter(areas.iter().flat_map(|area| area.modules).map(|it| format!("{it}::")));
+    if areas.is_empty() {
+        filters.extend(BASIC.iter().map(|name| format!("--skip={name}")));
+    } else if filters.is_empty() {
+        return Ok(());
+    }
+    filters.extend(ELSEWHERE.map(|module| format!("--skip={module}::")));
+    run(tally, tests(&[])?.args(&[THREADS]).args(&filters), PROVIDERS)
+}
+
+/// Installs the tools while the build runs. The sections that need them report what fails.
+pub(super) fn install() {
+    PROVIDERS.iter().for_each(|(_, provide)| drop(provide()));
 }
 
 /// A tool that fails to install fails only the tests that use it.
@@ -63,11 +78,9 @@ pub(super) fn run(tally: &mut Tally, mut tests: Program, providers: &[Provider])
             Err(Err(error)) => tally.fail(format!("{variable}: {error:#}")),
         }
     }
-    let unmet = in_target("tmp/unmet")?;
-    if unmet.exists() {
-        std::fs::remove_dir_all(&unmet).with_context(|| format!("remove {}", unmet.display()))?;
-    }
+    let unmet = in_target(&format!("tmp/unmet-{}", std::process::id()))?;
     std::fs::create_dir_all(&unmet).with_context(|| format!("create {}", unmet.display()))?;
     let lacks = |test: &str| missing.get(std::fs::read_to_string(unmet.join(test)).ok()?.as_str()).copied();
-    tally.harness_with_skips(tests.env("OUTLAST_UNMET", &unmet), LIMIT, &lacks)
+    tally.harness_with_skips(tests.env("OUTLAST_UNMET", &unmet), LIMIT, &lacks)?;
+    std::fs::remove_dir_all(&unmet).with_context(|| format!("remove {}", unmet.display()))
 }

@@ -1,58 +1,51 @@
-//! The one build that all sections of a run share. By default it reuses the output of `cargo run`.
+//! The one build that all sections of a run share. It uses the `dev` profile, and so the output of `cargo run`.
 
 use std::path::PathBuf;
-use std::sync::OnceLock;
 
 use anyhow::{Context, Result};
+use serde_json::Value;
 
-use crate::process::{Program, cargo};
+use crate::process::{Program, cargo, program};
 use crate::repository::{in_target, root};
 
-/// A cargo profile and its folder in the target directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Profile {
-    name: &'static str,
-    folder: &'static str,
-}
+/// The name under which [`programs`] links the executable of the black-box tests.
+pub(super) const BLACKBOX: &str = "blackbox-tests";
+const PROGRAMS: &[&str] = &["--bin=outlast", "--bin=sim", "--test=it", "--examples"];
 
-pub(super) const DEV: Profile = Profile { name: "dev", folder: "debug" };
-/// With several clusters on two cores, an unoptimised server misses its own deadlines.
-pub(super) const OPTIMISED: Profile = Profile { name: "ci", folder: "ci" };
-
-static PROFILE: OnceLock<Profile> = OnceLock::new();
-
-fn profile() -> Profile {
-    *PROFILE.get_or_init(|| DEV)
-}
-
-/// Prepares a cargo command for all crates. Selecting fewer would change features, and compile dependencies again.
+/// Prepares a cargo command for all crates. Without the binary's crate, features would change and dependencies would be
+/// compiled again.
 pub(crate) fn workspace(command: &str) -> Program {
-    let run = cargo(&[command, "--workspace", "--profile", profile().name]);
+    wrapped(cargo(&[command, "--workspace"]))
+}
+
+/// Makes a cargo command compile through `rustc.sh`.
+pub(super) fn wrapped(cargo: Program) -> Program {
     match std::env::var_os("RUSTC_WRAPPER") {
-        Some(_) => run,
-        None => run.env("RUSTC_WRAPPER", root().join("crates/xtask/rustc.sh")),
+        Some(_) => cargo,
+        None => cargo.env("RUSTC_WRAPPER", root().join("crates/xtask/rustc.sh")),
     }
 }
 
-/// Fixes the profile of all later commands.
-pub(super) fn select(profile: Profile) {
-    PROFILE.set(profile).expect("a run builds one profile");
+/// Builds the server, the simulator, the samples and the black-box tests.
+///
+/// Sections run these without Cargo, which would wait for the lock of another section's build.
+pub(super) fn programs() -> Result<()> {
+    workspace("build").args(PROGRAMS).succeed()?;
+    let messages = workspace("build").args(PROGRAMS).args(&["--message-format=json"]).output()?;
+    let mut messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let tests = messages.find(|it| it["target"]["name"] == "it" && it["executable"].is_string());
+    let tests =
+        tests.as_ref().and_then(|it| it["executable"].as_str()).context("find the black-box tests")?;
+    program("ln").args(&["-sf", tests]).args(&[binary(BLACKBOX)?]).succeed()
 }
 
-/// Selects a profile, and builds the server, the simulator and every test executable.
-pub(super) fn tests(profile: Profile) -> Result<()> {
-    select(profile);
-    workspace("test").args(&["--no-run", "--lib", "--bins", "--test=*"]).succeed()
-}
-
-/// The path of a program that [`tests`] has built.
+/// The path of a program that [`programs`] has built.
 pub(super) fn binary(name: &str) -> Result<PathBuf> {
-    in_target(&format!("{}/{name}", profile().folder))
+    in_target(&format!("debug/{name}"))
 }
 
-/// Builds the samples and the benchmark driver, and returns their directory.
+/// The directory of the samples and the benchmark driver.
 pub(super) fn examples() -> Result<PathBuf> {
-    workspace("build").args(&["--examples"]).succeed().context("build the samples")?;
     binary("examples")
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use super::sdks;
 use super::tools::Tool;
 use crate::process::program;
 use crate::repository::{in_target, root};
@@ -15,6 +16,7 @@ pub(super) fn build() -> Result<PathBuf> {
     let (go, place) = (program(Tool::Go.find()?), in_target("go")?);
     let (built, noted) = (place.join("sdk"), place.join(".built"));
     let sources = sources(&root().join(SOURCES))?;
+    let _lock = sdks::lock("go")?;
     if built.exists() && std::fs::read_to_string(&noted).is_ok_and(|noted| noted == sources) {
         return Ok(built);
     }

@@ -28,6 +28,7 @@ pub(super) fn install() -> Result<PathBuf> {
         |file: &PathBuf| std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()));
     let wanted = programs.iter().chain([&list]).map(read).collect::<Result<String>>()?;
     let installed = place.join(".installed");
+    let _lock = sdks::lock("java")?;
     if std::fs::read_to_string(&installed).is_ok_and(|installed| installed == wanted) {
         return Ok(class_path);
     }

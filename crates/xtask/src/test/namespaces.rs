@@ -19,7 +19,6 @@ const PROVIDERS: &[Provider] = &[
 pub(super) fn run(tally: &mut Tally) -> Result<()> {
     Tool::Namespaces.find()?;
     let runner = [&["unshare"], UNSHARE, &["sh", "-c", "ip link set lo up && exec \"$0\" \"$@\""]].concat();
-    let runner = format!("--config=target.'cfg(unix)'.runner = {runner:?}");
-    let tests = blackbox::tests().args(&[runner.as_str(), "--", "namespaces::", "--test-threads=2"]);
+    let tests = blackbox::tests(&runner)?.args(&["namespaces::", "--test-threads=2"]);
     blackbox::run(tally, tests, PROVIDERS)
 }

@@ -2,6 +2,7 @@
 //!
 //! Versions are pinned beside the tests. An installation is repeated when its lock file changes.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -38,6 +39,7 @@ pub(super) fn python() -> Result<PathBuf> {
 /// Installs `requirements` into a virtual environment in the target directory, and returns its interpreter.
 pub(crate) fn python_packages(name: &str, requirements: &str) -> Result<PathBuf> {
     let (python, venv, wanted) = (Tool::Python.find()?, in_target(name)?, root().join(requirements));
+    let _lock = lock(name)?;
     if !installed(&venv, &wanted) {
         println!("installing {requirements} in {}", venv.display());
         let pip = venv.join("bin/pip");
@@ -73,6 +75,7 @@ pub(super) fn node() -> Result<PathBuf> {
 /// Installs the packages of `project` into a folder of the target directory, and returns that folder.
 pub(super) fn node_packages(name: &str, project: &str) -> Result<PathBuf> {
     let (node, npm, wanted) = (node()?, in_target(name)?, root().join(project).join("package-lock.json"));
+    let _lock = lock(name)?;
     if installed(&npm, &wanted) {
         return Ok(npm);
     }
@@ -96,6 +99,15 @@ pub(super) fn node_packages(name: &str, project: &str) -> Result<PathBuf> {
         .context("install packages from npm")?;
     remember(&npm, &wanted)?;
     Ok(npm)
+}
+
+/// Waits until no other section installs into this folder of the target directory. The lock ends with the file.
+pub(super) fn lock(name: &str) -> Result<File> {
+    let locks = in_target("install-locks")?;
+    std::fs::create_dir_all(&locks).with_context(|| format!("create {}", locks.display()))?;
+    let file = File::create(locks.join(name.replace('/', "-"))).context("create an installation's lock")?;
+    file.lock().context("lock an installation")?;
+    Ok(file)
 }
 
 /// Whether the installation matches the lock file `wanted`.

@@ -1,10 +1,14 @@
-//! The sections of `cargo xtask test`, in the order in which they run.
+//! The sections of `cargo xtask test`. Within a lane, they run in the order of this file.
 
 use anyhow::Result;
 
+use super::areas::Area;
+use super::lanes::Lane::{self, *};
 use super::tally::Tally;
 use super::tools::Tool::{self, *};
-use super::{LIMIT, alerts, blackbox, build, deploy, dotnet, javascript, namespaces, peers, python};
+use super::{
+    LIMIT, alerts, blackbox, build, deploy, dotnet, javascript, namespaces, peers, python, simulation,
+};
 use crate::process::{Program, cargo, idle_cargo, program};
 use crate::tidy;
 
@@ -14,68 +18,132 @@ pub(super) struct Section {
     pub(super) about: &'static str,
     /// The tools that some of its tests need.
     pub(super) tools: &'static [Tool],
+    pub(super) lane: Lane,
+    pub(super) needs_build: bool,
     pub(super) run: Run,
 }
 
 /// What a section does.
 pub(super) enum Run {
-    /// Checks the sources.
-    Lint(fn(&mut Tally) -> Result<()>),
-    /// Needs the shared build.
-    Test(fn(&mut Tally) -> Result<()>),
-    /// Waits for the simulator, which uses idle CPU time from the end of the build on.
-    Simulation,
+    Whole(Check),
+    /// Runs the tests of these areas, or all if there is none.
+    ByArea(fn(&mut Tally, &[&Area]) -> Result<()>),
 }
 
-const fn section(name: &'static str, about: &'static str, tools: &'static [Tool], run: Run) -> Section {
-    Section { name, about, tools, run }
+type Check = fn(&mut Tally) -> Result<()>;
+
+/// A section that checks the sources.
+const fn lint(name: &'static str, about: &'static str, tools: &'static [Tool], run: Check) -> Section {
+    Section { name, about, tools, lane: Sources, needs_build: false, run: Run::Whole(run) }
 }
+
+/// A section that runs what [`BUILD`] has built.
+const fn test(
+    name: &'static str,
+    about: &'static str,
+    tools: &'static [Tool],
+    lane: Lane,
+    run: Run,
+) -> Section {
+    Section { name, about, tools, lane, needs_build: true, run }
+}
+
+/// Precedes the sections that need it. If it fails, they do not run.
+pub(super) const BUILD: Section = test(
+    "build",
+    "the server, the simulator and the black-box tests",
+    &[],
+    Cargo,
+    Run::Whole(|_| build::programs()),
+);
 
 /// The default sections, which need only Rust and a C compiler.
 pub(super) const BASIC: &[Section] = &[
-    section("unit", "unit and integration tests, and a few seeds of each simulation", &[], Run::Test(unit)),
-    section("binary", "released formats, a cluster, backup and restore", &[], Run::Test(blackbox::basic)),
+    test(
+        "unit",
+        "unit and integration tests, and a few seeds of each simulation",
+        &[],
+        Cargo,
+        Run::ByArea(unit),
+    ),
+    test(
+        "binary",
+        "released formats, a cluster, backup and restore",
+        &[],
+        Blackbox,
+        Run::Whole(blackbox::basic),
+    ),
 ];
 
 /// The sections that `--all` adds.
 pub(super) const EXTENDED: &[Section] = &[
-    section("tidy", "source rules", &[], Run::Lint(tidy_rules)),
-    section("format", "rustfmt", &[Rustfmt], Run::Lint(format)),
-    section("python", "ruff and mypy", &[Python], Run::Lint(python::lint)),
-    section("javascript", "eslint and tsc", &[Python], Run::Lint(javascript::lint)),
-    section("alerts", "the Prometheus alert rules", &[Promtool], Run::Lint(alerts::run)),
-    section("deploy", "the Helm chart and the dashboards", &[Helm, Promtool], Run::Lint(deploy::run)),
-    section("doc", "the examples in Rust documentation", &[], Run::Test(doc)),
-    section("demo", "the demo with nine nodes and with one", &[], Run::Test(demo)),
-    section(
+    lint("install", "the published SDKs, object stores and browser tools", &[], install),
+    lint("tidy", "source rules", &[], tidy_rules),
+    lint("format", "rustfmt", &[Rustfmt], format),
+    lint("python", "ruff and mypy", &[Python], python::lint),
+    lint("javascript", "eslint and tsc", &[Python], javascript::lint),
+    lint("alerts", "the Prometheus alert rules", &[Promtool], alerts::run),
+    lint("deploy", "the Helm chart and the dashboards", &[Helm, Promtool], deploy::run),
+    test(
         "blackbox",
         "published SDKs, the browser, object stores and the other black-box tests",
         &[Python, Java, Go, Chromium, Helm, Faketime],
-        Run::Test(blackbox::rest),
+        Blackbox,
+        Run::ByArea(blackbox::rest),
     ),
-    section(
+    test("demo", "the demo with nine nodes and with one", &[], Servers, Run::Whole(demo)),
+    test(
         "dotnet",
         "the .NET SDK and the Durable Functions storage provider",
         &[Dotnet, Python],
-        Run::Test(dotnet::run),
+        Servers,
+        Run::Whole(dotnet::run),
     ),
-    section("counts", "benchmarks that count commits and bytes", &[], Run::Test(counts)),
-    section(
+    test("counts", "benchmarks that count commits and bytes", &[], Servers, Run::Whole(counts)),
+    test(
         "namespaces",
         "nodes with their own networks and clocks",
         &[Python, Namespaces, Faketime, Strace],
-        Run::Test(namespaces::run),
+        Servers,
+        Run::Whole(namespaces::run),
     ),
-    section("clippy", "Clippy, with warnings denied", &[Clippy], Run::Lint(clippy)),
-    section("simulation", "all seeds, past failures and every seeded bug", &[], Run::Simulation),
+    test("doc", "the examples in Rust documentation", &[], Cargo, Run::Whole(doc)),
+    Section { lane: Cargo, ..lint("clippy", "Clippy, with warnings denied", &[Clippy], clippy) },
+    test(
+        "simulation",
+        "fixed seeds, past failures and every seeded bug",
+        &[],
+        Simulation,
+        Run::Whole(simulation::run),
+    ),
 ];
 
-fn unit(tally: &mut Tally) -> Result<()> {
-    tally.harness(build::workspace("test").args(&["--tests", "--no-fail-fast"]), LIMIT)
+pub(super) fn all() -> impl Iterator<Item = &'static Section> {
+    [&BUILD].into_iter().chain(BASIC).chain(EXTENDED)
+}
+
+fn unit(tally: &mut Tally, areas: &[&Area]) -> Result<()> {
+    let mut packages =
+        Vec::from_iter(areas.iter().flat_map(|area| area.packages()).map(|it| format!("-p{it}")));
+    if areas.is_empty() {
+        packages.push("--workspace".to_owned());
+    } else if packages.is_empty() {
+        return Ok(());
+    } else {
+        // The binary's crate fixes the features, so that no dependency is compiled again.
+        packages.push("-poutlast".to_owned());
+    }
+    build::wrapped(idle_cargo(&["test", "--tests", "--no-run"])).args(&packages).succeed()?;
+    tally.harness(build::wrapped(cargo(&["test", "--tests", "--no-fail-fast"])).args(&packages), LIMIT)
 }
 
 fn doc(tally: &mut Tally) -> Result<()> {
     tally.harness(build::workspace("test").args(&["--doc", "--no-fail-fast"]), LIMIT)
+}
+
+fn install(_: &mut Tally) -> Result<()> {
+    blackbox::install();
+    Ok(())
 }
 
 fn tidy_rules(tally: &mut Tally) -> Result<()> {
@@ -92,26 +160,12 @@ fn format(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-/// `--all-targets` leaves out the black-box tests.
-const CLIPPY_TARGETS: [&str; 2] = ["--all-targets", "--test=it"];
-
-fn clippy_arguments(targets: &str) -> [&str; 7] {
-    ["clippy", "--workspace", "--keep-going", targets, "--", "-D", "warnings"]
-}
-
-/// Runs Clippy while other sections leave the CPU idle. Its section then reports the results that Cargo has cached.
-pub(super) fn begin_clippy() {
-    std::thread::spawn(|| {
-        for targets in CLIPPY_TARGETS {
-            drop(idle_cargo(&clippy_arguments(targets)).lines(2 * LIMIT, |_| {}));
-        }
-    });
-}
-
 fn clippy(tally: &mut Tally) -> Result<()> {
     Clippy.find()?;
-    for targets in CLIPPY_TARGETS {
-        tally.check(&format!("clippy {targets}"), cargo(&clippy_arguments(targets)).succeed());
+    // `--all-targets` leaves out the black-box tests.
+    for targets in ["--all-targets", "--test=it"] {
+        let clippy = idle_cargo(&["clippy", "--workspace", "--keep-going", targets, "--", "-D", "warnings"]);
+        tally.check(&format!("clippy {targets}"), clippy.succeed());
     }
     // Last, because it reuses dependencies that were checked above.
     let handler = peers::handler_cargo("clippy").args(&["--all-features", "--locked"]);

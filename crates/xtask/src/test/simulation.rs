@@ -1,18 +1,13 @@
 //! The simulation section: fixed seeds, seeds that once failed, and every seeded bug.
 //!
-//! It starts in the background at the lowest priority, which is safe because a run does not depend on its speed. Its
-//! output is buffered until the other sections finish. Searching fresh seeds is the job of `cargo xtask soak`.
+//! It runs at the lowest priority, which is safe because a run does not depend on its speed. Searching fresh seeds is
+//! the job of `cargo xtask soak`.
 
-use std::path::Path;
-use std::process::ExitStatus;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::time::Duration;
+use anyhow::{Result, anyhow, ensure};
 
-use anyhow::{Context, Result, ensure};
-
-use super::build;
 use super::tally::Tally;
-use crate::process::program;
+use super::{LIMIT, build};
+use crate::process::{Program, program};
 
 /// Name and simulator arguments of each part. Seeds beyond `--seeds` run only while a coverage mark is missing.
 const PARTS: [(&str, &str); 8] = [
@@ -26,82 +21,41 @@ const PARTS: [(&str, &str); 8] = [
     ("recovery seeds", "--recoveries --seeds 200 --cover-within 4000"),
 ];
 const REGRESSIONS: &str = include_str!("../../../sim/regressions.txt");
-/// A part that hangs is ended after this, far over what it needs beside the other sections.
-const LIMIT: Duration = Duration::from_secs(80 * 60);
-/// The simulator prints a few hundred lines. It blocks when this many are unread.
-const BUFFERED_LINES_MAX: usize = 4_096;
 
-/// The progress of the background simulation.
-#[derive(Debug)]
-pub(super) struct Running(Receiver<Progress>);
-
-#[derive(Debug)]
-enum Progress {
-    Line(String),
-    /// A part has ended, or a seeded bug was looked for.
-    Check(String, Result<()>),
-    Done,
-}
-
-/// Starts all parts in the background.
-pub(super) fn begin() -> Running {
-    let (progress, receiver) = sync_channel(BUFFERED_LINES_MAX);
-    std::thread::spawn(move || {
-        match build::binary("sim") {
-            Ok(sim) => all_parts(&sim, &progress),
-            Err(error) => drop(progress.send(Progress::Check("simulation".to_owned(), Err(error)))),
-        }
-        let _ignored = progress.send(Progress::Done);
-    });
-    Running(receiver)
-}
-
-fn all_parts(sim: &Path, progress: &SyncSender<Progress>) {
+pub(super) fn run(tally: &mut Tally) -> Result<()> {
+    let sim = build::binary("sim")?;
+    let sim = |arguments: &str| program(&sim).args(&Vec::from_iter(arguments.split(' ')));
     for (name, arguments) in PARTS {
-        part(sim, name, arguments, progress);
+        part(tally, name, sim(arguments));
     }
     for line in REGRESSIONS.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        part(sim, &format!("cargo sim {line}"), &format!("--quiet {line}"), progress);
+        part(tally, &format!("cargo sim {line}"), sim(&format!("--quiet {line}")));
     }
-}
-
-impl Running {
-    /// Prints and counts the buffered and remaining output.
-    pub(super) fn finish(self, tally: &mut Tally) -> Result<()> {
-        loop {
-            match self.0.recv().context("the simulation's thread is gone before its end")? {
-                Progress::Line(line) => println!("{line}"),
-                Progress::Check(name, outcome) => tally.check(&name, outcome),
-                Progress::Done => return Ok(()),
-            }
-        }
-    }
-}
-
-fn part(sim: &Path, name: &str, arguments: &str, progress: &SyncSender<Progress>) {
-    let report = |it| drop(progress.send(it));
-    let run = program("nice").args(&["-n", "19"]).args(&[sim]).args(&Vec::from_iter(arguments.split(' ')));
-    let status = run.lines(LIMIT, |line| {
-        report(Progress::Line(line.to_owned()));
-        verdict(line).into_iter().for_each(report);
-    });
-    report(Progress::Check(name.to_owned(), status.and_then(ended_well)));
-}
-
-fn ended_well(status: ExitStatus) -> Result<()> {
-    ensure!(status.success(), "ended with {status}");
     Ok(())
 }
 
+fn part(tally: &mut Tally, name: &str, sim: Program) {
+    let status = sim.lines(LIMIT, |line| {
+        println!("{line}");
+        if let Some((bug, outcome)) = verdict(line) {
+            tally.check(&format!("mutant {bug}"), outcome);
+        }
+    });
+    let outcome = status.and_then(|status| {
+        ensure!(status.success(), "ended with {status}");
+        Ok(())
+    });
+    tally.check(name, outcome);
+}
+
 /// Each seeded bug is one check.
-fn verdict(line: &str) -> Option<Progress> {
+fn verdict(line: &str) -> Option<(&str, Result<()>)> {
     let (name, verdict) = line.split_once(": ")?;
-    let outcome = match verdict {
-        _ if verdict.starts_with("found after") => Ok(()),
-        _ if verdict.starts_with("NOT FOUND") => Err(anyhow::anyhow!("not found")),
-        _ => return None,
-    };
-    Some(Progress::Check(format!("mutant {name}"), outcome))
+    match verdict {
+        _ if verdict.starts_with("found after") => Some((name, Ok(()))),
+        _ if verdict.starts_with("NOT FOUND") => Some((name, Err(anyhow!("not found")))),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -110,19 +64,11 @@ mod tests {
 
     #[test]
     fn an_undetected_bug_and_a_crashed_simulation_both_fail() {
-        let (progress, receiver) = sync_channel(8);
-        let lines = [
-            "a/b: found after 3 seeds (--seed 2): Broken",
-            "500 seeds clean",
-            "a/c: NOT FOUND within 9 seeds",
-        ];
-        lines.into_iter().filter_map(verdict).for_each(|it| progress.send(it).unwrap());
-        drop(progress);
+        let output =
+            "a/b: found after 3 seeds (--seed 2): Broken\n500 seeds clean\na/c: NOT FOUND within 9 seeds";
         let mut tally = Tally::default();
-        assert!(Running(receiver).finish(&mut tally).is_err());
-        assert_eq!(
-            tally,
-            Tally { passed: 1, failures: vec!["mutant a/c: not found".into()], ..Tally::default() }
-        );
+        part(&mut tally, "bugs", program("sh").args(&["-c", &format!("echo '{output}'; exit 3")]));
+        let failures = vec!["mutant a/c: not found".into(), "bugs: ended with exit status: 3".into()];
+        assert_eq!(tally, Tally { passed: 1, failures, ..Tally::default() });
     }
 }

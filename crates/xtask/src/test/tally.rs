@@ -7,6 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::Result;
+use serde::{Deserialize, Serialize};
 
 use super::tools::Missing;
 use crate::process::Program;
@@ -17,7 +18,7 @@ const LAST_LINES: usize = 30;
 const PANIC_LINES: usize = 6;
 
 /// What passed, and what did not.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Tally {
     pub(super) passed: u64,
     /// One line for each failure.
@@ -31,7 +32,7 @@ pub(super) struct Tally {
 }
 
 /// The first and last lines of a failed test's output.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Reason {
     lines: VecDeque<String>,
     /// The start of its first panic, which the logs of its servers may otherwise bury.
@@ -68,6 +69,10 @@ impl fmt::Display for Reason {
 }
 
 impl Tally {
+    pub(super) fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a tally holds only numbers and text")
+    }
+
     pub(super) fn pass(&mut self) {
         self.passed += 1;
     }

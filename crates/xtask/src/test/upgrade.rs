@@ -27,9 +27,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         _ => bail!("usage: cargo xtask upgrade [REVISION | --binary PATH]"),
     };
     println!("upgrading from {}", older.display());
-    // Like the gate's other black-box tests, whose build it reuses.
-    build::select(build::OPTIMISED);
-    let (test, mut tally) = (blackbox::tests().args(&["--", "upgrade::"]), Tally::default());
+    build::programs()?;
+    let (test, mut tally) = (blackbox::tests(&[])?.args(&["upgrade::"]), Tally::default());
     tally.harness(test.env("OUTLAST_BIN", older).env("OUTLAST_NEWER", build::binary("outlast")?), LIMIT)?;
     ensure!(tally.passed > 0 && tally.failed() == 0, "the upgrade test failed");
     Ok(())
