@@ -19,6 +19,6 @@ pub use clock::RealClock;
 pub use descriptors::{descriptors_max, raise_descriptors_max};
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;
-pub use ports::listener_of;
+pub use ports::{TcpSocket, TcpState, client_user, listener_of, own_user, tcp_sockets};
 pub use thread::lower_priority;
 pub use usage::Usage;

@@ -1,17 +1,62 @@
-//! Finds the process that listens on an address, for the "address in use" message.
+//! Reads the kernel's table of TCP sockets, to find the process or the user behind an address.
 //!
-//! Reads `/proc`, so it finds nothing on other systems or without permission. The result may be stale at
-//! once; use it only for diagnostics.
+//! It is in `/proc`, so nothing is found on other systems or without permission.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader};
 use std::net::{IpAddr, SocketAddr};
 
-/// The process that listens on an address, as `name (pid 123)`.
+/// The state of a TCP socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TcpState {
+    /// It accepts connections.
+    Listening,
+    /// It is connected in both directions.
+    Established,
+    /// It is connecting or closing.
+    Changing,
+}
+
+/// A socket that a process holds. IPv4-mapped addresses are given as IPv4.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TcpSocket {
+    /// The address of this end.
+    pub local: SocketAddr,
+    /// The address of the other end.
+    pub remote: SocketAddr,
+    /// Its state when the table was read.
+    pub state: TcpState,
+    /// The id of the user who created it.
+    pub user: u32,
+    /// Identifies it among a process's descriptors. Never 0.
+    pub inode: u64,
+}
+
+/// The sockets of this network namespace. Reading them blocks, for milliseconds on a busy machine.
+pub fn tcp_sockets() -> impl Iterator<Item = TcpSocket> {
+    let tables = ["/proc/self/net/tcp", "/proc/self/net/tcp6"].into_iter().flat_map(File::open);
+    tables
+        .flat_map(|table| BufReader::new(table).lines().map_while(Result::ok))
+        .filter_map(|line| parse(&line))
+}
+
+/// The user whose process on this machine holds a connection from `client` to `server`.
+pub fn client_user(client: SocketAddr, server: SocketAddr) -> Option<u32> {
+    let ends = (canonical(client), canonical(server));
+    let find = || tcp_sockets().find(|it| (it.local, it.remote) == ends);
+    // The kernel can skip a row if the table changes while it is read.
+    find().or_else(find).map(|it| it.user)
+}
+
+/// The effective user id of this process.
+pub fn own_user() -> u32 {
+    rustix::process::geteuid().as_raw()
+}
+
+/// The process that listens on an address, as `name (pid 123)`. It may be stale at once, so it is only for messages.
 pub fn listener_of(address: SocketAddr) -> Option<String> {
-    let sockets =
-        ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|table| fs::read_to_string(table).ok());
-    let inode = sockets.collect::<String>().lines().find_map(|line| listening_inode(line, address))?;
-    let wanted = format!("socket:[{inode}]");
+    let socket = tcp_sockets().find(|it| listens_on(it, canonical(address)))?;
+    let wanted = format!("socket:[{}]", socket.inode);
     let processes = fs::read_dir("/proc").ok()?.flatten();
     let pid = processes
         .filter_map(|entry| entry.file_name().into_string().ok())
@@ -26,34 +71,49 @@ fn has_open(pid: &str, wanted: &str) -> bool {
     targets.any(|target| target.as_os_str() == wanted)
 }
 
-/// The inode in a `/proc/net/tcp` line, if it is a listener on this port at this or the wildcard address.
-fn listening_inode(line: &str, address: SocketAddr) -> Option<u64> {
-    let mut words = line.split_whitespace();
-    let (host, port) = words.nth(1)?.split_once(':')?;
-    let state = words.nth(1)?;
-    let same_port = u16::from_str_radix(port, 16).ok()? == address.port();
-    let any = host.bytes().all(|byte| byte == b'0');
-    let listens = state == "0A";
-    let inode = words.nth(5)?.parse().ok()?;
-    (listens && same_port && (any || same_host(host, address.ip()))).then_some(inode)
+fn listens_on(TcpSocket { local, state, .. }: &TcpSocket, address: SocketAddr) -> bool {
+    let is_wildcard = local.ip().is_unspecified() && local.port() == address.port();
+    *state == TcpState::Listening && (is_wildcard || *local == address)
 }
 
-/// Whether the kernel's form of a host, words of native order in hex, is this address.
-fn same_host(host: &str, ip: IpAddr) -> bool {
-    let octets = match ip {
-        IpAddr::V4(ip) => ip.octets().to_vec(),
-        IpAddr::V6(ip) => ip.octets().to_vec(),
+fn parse(line: &str) -> Option<TcpSocket> {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let [_, local, remote, state, _, _, _, user, _, inode, ..] = fields[..] else { return None };
+    Some(TcpSocket {
+        local: parse_address(local)?,
+        remote: parse_address(remote)?,
+        state: match state {
+            "0A" => TcpState::Listening,
+            "01" => TcpState::Established,
+            _ => TcpState::Changing,
+        },
+        user: user.parse().ok()?,
+        // A socket that its process has closed has no inode, and the kernel shows it as root's.
+        inode: inode.parse().ok().filter(|inode| *inode != 0)?,
+    })
+}
+
+/// The kernel prints an IP address as 32-bit words in the machine's byte order.
+fn parse_address(text: &str) -> Option<SocketAddr> {
+    let (words, port) = text.split_once(':')?;
+    let mut bytes = Vec::<u8>::new();
+    for at in (0..words.len()).step_by(8) {
+        bytes.extend(u32::from_str_radix(words.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
+    }
+    let ip = match <[u8; 4]>::try_from(bytes) {
+        Ok(short) => IpAddr::from(short),
+        Err(long) => IpAddr::from(<[u8; 16]>::try_from(long).ok()?),
     };
-    let native = octets.chunks(4).map(|word| {
-        let word: [u8; 4] = word.try_into().unwrap_or_default();
-        format!("{:08X}", u32::from_ne_bytes(word))
-    });
-    native.collect::<String>() == host
+    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
 }
 
-#[cfg(test)]
+fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+#[cfg(all(test, target_os = "linux", target_endian = "little"))]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -62,21 +122,36 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let pid = format!("(pid {})", std::process::id());
-        if cfg!(target_os = "linux") {
-            assert!(listener_of(address).is_some_and(|found| found.ends_with(&pid)));
-        }
+        assert!(listener_of(address).is_some_and(|found| found.ends_with(&pid)));
+    }
+
+    #[test]
+    fn a_connection_has_a_user_only_until_its_client_closes_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let server = listener.local_addr().expect("it is bound");
+        let stream = TcpStream::connect(server).expect("it listens");
+        let (_accepted, client) = listener.accept().expect("a client connects");
+        assert_eq!(client_user(client, server), Some(own_user()));
+        drop(stream);
+        assert_eq!(client_user(client, server), None);
     }
 
     #[test]
     fn lines_of_other_states_and_ports_do_not_match() {
         let line = "   0: 0100007F:0FA1 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 4242 1 0 100";
-        let at = |text: &str| text.parse().expect("an address");
-        if cfg!(target_endian = "little") {
-            assert_eq!(listening_inode(line, at("127.0.0.1:4001")), Some(4242));
-            assert_eq!(listening_inode(line, at("127.0.0.2:4001")), None);
-        }
-        assert_eq!(listening_inode(line, at("127.0.0.1:4002")), None);
-        assert_eq!(listening_inode(&line.replace(" 0A ", " 01 "), at("127.0.0.1:4001")), None);
-        assert_eq!(listening_inode("  sl  local_address rem_address", at("127.0.0.1:4001")), None);
+        let listens = |line: &str, at: &str| listens_on(&parse(line).unwrap(), at.parse().unwrap());
+        assert_eq!(parse(line).map(|it| (it.user, it.inode)), Some((1_000, 4_242)));
+        assert!(listens(line, "127.0.0.1:4001"));
+        assert!(!listens(line, "127.0.0.2:4001") && !listens(line, "127.0.0.1:4002"));
+        assert!(!listens(&line.replace(" 0A ", " 01 "), "127.0.0.1:4001"));
+        assert_eq!(parse("  sl  local_address rem_address"), None);
+    }
+
+    #[test]
+    fn a_mapped_address_equals_its_ipv4_address() {
+        let parse = |text| parse_address(text).unwrap().to_string();
+        assert_eq!(parse("0100007F:0FA1"), "127.0.0.1:4001");
+        assert_eq!(parse("0000000000000000FFFF00000100007F:0FA1"), "127.0.0.1:4001");
+        assert_eq!(parse("00000000000000000000000001000000:0FA1"), "[::1]:4001");
     }
 }

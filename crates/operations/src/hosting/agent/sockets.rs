@@ -4,11 +4,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
 use node::worker_connections::WorkerConnection;
+use platform::real::{TcpSocket, TcpState, tcp_sockets};
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, tree};
@@ -43,42 +44,15 @@ pub(super) struct SocketTable(Vec<(Socket, u32, String)>);
 
 impl SocketTable {
     pub(super) fn read() -> Self {
-        const ESTABLISHED: &str = "01";
-        const LISTENING: &str = "0A";
-        let tables =
-            ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
-        let mut listening = BTreeSet::new();
-        let parse = |line: &str| -> Option<(Socket, u32, String)> {
-            let fields: Vec<&str> = line.split_whitespace().collect();
-            let [_, local, remote, state @ (ESTABLISHED | LISTENING), _, _, _, user, _, inode, ..] =
-                fields[..]
-            else {
-                return None;
-            };
-            let socket = Socket { local: parse_address(local)?, remote: parse_address(remote)? };
-            if state == LISTENING {
-                listening.insert(socket.local.port());
-            }
-            Some((socket, user.parse().ok()?, format!("socket:[{inode}]")))
+        let all = Vec::from_iter(tcp_sockets());
+        let in_state = |state| all.iter().filter(move |it| it.state == state);
+        let listening: BTreeSet<u16> = in_state(TcpState::Listening).map(|it| it.local.port()).collect();
+        let outgoing = in_state(TcpState::Established).filter(|it| !listening.contains(&it.local.port()));
+        let entry = |it: &TcpSocket| {
+            (Socket { local: it.local, remote: it.remote }, it.user, format!("socket:[{}]", it.inode))
         };
-        let mut all: Vec<_> = tables.concat().lines().filter_map(parse).collect();
-        all.retain(|it| !listening.contains(&it.0.local.port()));
-        Self(all)
+        Self(outgoing.map(entry).collect())
     }
-}
-
-/// The kernel prints an IP address as 32-bit words in the machine's byte order.
-fn parse_address(text: &str) -> Option<SocketAddr> {
-    let (words, port) = text.split_once(':')?;
-    let mut bytes = Vec::<u8>::new();
-    for at in (0..words.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(words.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let ip = match <[u8; 4]>::try_from(bytes) {
-        Ok(short) => IpAddr::from(short),
-        Err(long) => IpAddr::from(<[u8; 16]>::try_from(long).ok()?),
-    };
-    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
 }
 
 /// The processes of one start of a service.
@@ -135,17 +109,5 @@ impl Processes {
             None => it.address.is_some_and(|address| address.ip().is_loopback()),
         });
         all
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    #[cfg(target_endian = "little")]
-    fn a_mapped_address_equals_its_ipv4_address() {
-        let parse = |text| super::parse_address(text).unwrap().to_string();
-        assert_eq!(parse("0100007F:0FA1"), "127.0.0.1:4001");
-        assert_eq!(parse("0000000000000000FFFF00000100007F:0FA1"), "127.0.0.1:4001");
-        assert_eq!(parse("00000000000000000000000001000000:0FA1"), "[::1]:4001");
     }
 }
