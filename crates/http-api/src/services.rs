@@ -46,7 +46,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ServicePath {
 }
 
 /// Cuts the process's output from failures, unless the caller is a deployer. No other role can learn a service's secrets.
-pub(super) fn hide_output<'a>(app: &App, failures: impl Iterator<Item = &'a mut String>) {
+fn hide_output<'a>(app: &App, failures: impl Iterator<Item = &'a mut String>) {
     if app.allow(Action::Deploy, Resource::Node).is_err() {
         for failure in failures {
             *failure = hosting::without_output(failure).to_owned();

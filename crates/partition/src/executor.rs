@@ -380,6 +380,7 @@ impl EffectExecutor {
 
     fn warn_held(&self, instance: &str, reason: &str) {
         let (code, hub) = (&codes::INSTANCE_HELD, self.replica_handle.hub.0);
+        let reason = crate::exception_text::without_message(reason);
         tracing::warn!(code = code.id, hub, instance, reason, "{}", code.title);
     }
 

@@ -18,6 +18,7 @@ pub mod core;
 pub mod disk_space;
 pub mod dispatch;
 pub mod evidence;
+pub mod exception_text;
 pub mod executor;
 pub mod inline_tasks;
 pub mod jobs;

@@ -137,9 +137,7 @@ fn set_instances(app: &App, status: &NodeStatus) {
 )]
 async fn status(State(app): State<App>) -> Result<JsonBody<NodeStatus>, Problem> {
     app.allow(Action::Read, Resource::Node)?;
-    let mut status = app.api.status_with_links().await;
-    crate::services::hide_output(&app, status.warnings.iter_mut().map(|it| &mut it.detail));
-    Ok(JsonBody(status))
+    Ok(JsonBody(app.api.status_with_links().await))
 }
 
 /// Returns this OpenAPI document.

@@ -6,6 +6,7 @@ use engine::id::InstanceId;
 use engine::partition::search::Search;
 use engine::partition::view::{EntitiesFilter, EntitiesKind, InstanceView, Waiting};
 use futures_util::future::{BoxFuture, join_all};
+use partition::exception_text::without_message;
 use tokio::time::timeout;
 
 use crate::Hub;
@@ -16,7 +17,7 @@ use crate::lists::{self, Detail, Place, States};
 pub struct Blocked {
     /// How many there are.
     pub count: u64,
-    /// The id and reason of one of them, if a bounded search found it.
+    /// The id and reason of one of them, if a bounded search found it. The reason has no exception message.
     pub example: Option<(String, String)>,
 }
 
@@ -83,6 +84,9 @@ impl Hub {
 }
 
 fn example(view: InstanceView) -> Option<(String, String)> {
+    let is_held = matches!(view.waiting, Waiting::Held { .. });
     let (Waiting::Held { reason } | Waiting::Stuck { reason }) = view.waiting else { return None };
+    // The server writes the reason of a stuck instance, and quotes no exception in it.
+    let reason = if is_held { without_message(&reason) } else { reason };
     Some((view.instance.as_str().to_owned(), reason))
 }

@@ -88,9 +88,10 @@ async fn describe_active(node: &Node) -> Vec<api::Service> {
     describe_all(node, &services).await
 }
 
-/// The warnings of all services, for `outlast status`.
+/// The warnings of all services, for `outlast status`. They omit output, which may quote a payload.
 pub async fn warnings(node: &Node) -> Vec<Warning> {
-    describe_active(node).await.into_iter().flat_map(|service| service.warnings).collect()
+    let all = describe_active(node).await.into_iter().flat_map(|service| service.warnings);
+    all.map(|it| Warning { detail: without_output(&it.detail).to_owned(), ..it }).collect()
 }
 
 /// Findings about the cluster, with the property `service/NAME`. Drill reports store them, so they omit output.

@@ -117,6 +117,33 @@ async fn a_rust_instance_outlives_incompatible_code() {
     assert!(matches!(ended, Ended::Completed(3..)), "{ended:?}");
 }
 
+#[orchestration]
+async fn quoting(ctx: Context, card: String) -> Result<(), Failure> {
+    static RUNS: AtomicU32 = AtomicU32::new(0);
+    if RUNS.fetch_add(1, Ordering::Relaxed) > 0 {
+        return Err(Failure::new("BadCard", format!("cannot parse {card}")));
+    }
+    ctx.timer(Duration::from_millis(1)).await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn findings_and_the_log_have_the_type_of_an_exception_but_not_its_message() {
+    const CARD: &str = "4111-1111";
+    let scratch = Scratch::new();
+    let mut server = holding_server(&scratch);
+    let _worker = Worker::new(server.grpc()).orchestration(quoting).start().expect("the address is valid");
+    let client = Client::new(&server.grpc()).expect("the address is valid");
+    client.start(quoting, CARD.to_owned()).await.expect("it starts");
+    server.poll_json(&words("instance list --status held"), |it| it.to_string().contains(CARD));
+    for path in ["/api/v1/health", "/api/v1/status"] {
+        let shown = until_it_is(|| server.get(path), |it| it.contains("BadCard"));
+        assert!(!shown.contains(CARD), "{shown}");
+    }
+    server.says("BadCard");
+    assert!(!server.log().contains(CARD));
+}
+
 #[test]
 fn long_conversations_run_and_undeliverable_values_fail_their_operation() {
     let scratch = Scratch::new();

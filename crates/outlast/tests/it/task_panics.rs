@@ -53,7 +53,7 @@ impl Injector {
     fn panic_during<T>(&self, kind: &str, observer: &Server, give_work: impl FnOnce() -> T) -> T {
         std::fs::write(self.0.join(kind), "").unwrap();
         let result = give_work();
-        let expected = ["OL-1027", &format!(r#"task \"{kind}"#), "injected panic"];
+        let expected = ["OL-1027", &format!(r#"task \"{kind}"#), ": see the log"];
         until_it_is(|| health(observer), |health| expected.iter().all(|it| health.contains(it)));
         std::fs::remove_file(self.0.join(kind)).unwrap();
         result

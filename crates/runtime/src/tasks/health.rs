@@ -67,9 +67,10 @@ impl Registry {
     }
 
     /// Returns the number of the task's recent panics, including this one.
-    pub(super) fn record_panic(&self, name: &str, message: &str) -> u32 {
+    pub(super) fn record_panic(&self, name: &str) -> u32 {
         let mut panics = self.recent_panics();
-        let streak = Streak::extend(panics.remove(name), self.clock.monotonic(), message.to_owned());
+        // The panic's own message may quote a payload.
+        let streak = Streak::extend(panics.remove(name), self.clock.monotonic(), "see the log".to_owned());
         panics.entry(name.to_owned()).or_insert(streak).count
     }
 

@@ -84,7 +84,7 @@ impl Supervisor {
                     running.await;
                 });
                 let Err(message) = catch_panic(&name, attempt).await else { return };
-                let delay = RESTART.delay(registry.record_panic(&name, &message), None);
+                let delay = RESTART.delay(registry.record_panic(&name), None);
                 tracing::error!(
                     code = codes::TASK_PANICKED.id,
                     task = name,

@@ -26,7 +26,7 @@ async fn panic_of_a_subtask_restarts_its_task_and_is_reported_for_a_minute() {
     });
     tasks.finished().await;
     assert_eq!(*starts.borrow(), 3);
-    assert_eq!(details(&tasks), [r#"OL-1027 task "upload" panicked 2 times: bug 2"#]);
+    assert_eq!(details(&tasks), [r#"OL-1027 task "upload" panicked 2 times: see the log"#]);
     clock.advance(PANIC_SHOWN_FOR);
     assert_eq!(tasks.conditions(), []);
 }
@@ -48,10 +48,10 @@ fn only_lasting_failures_are_reported_and_only_until_the_task_succeeds_or_ends()
 }
 
 #[test]
-fn many_long_messages_fit_one_health_report() {
+fn many_long_entries_fit_one_health_report() {
     let (tasks, _) = supervisor();
     for number in 0..10 {
-        tasks.registry.record_panic(&format!("link {number}"), &"𝄞".repeat(1_000));
+        tasks.registry.record_panic(&format!("link {number} {}", "𝄞".repeat(1_000)));
     }
     let detail = &tasks.conditions()[0].detail;
     assert!(detail.len() <= 1_024 && detail.ends_with("and 7 more"), "{detail}");

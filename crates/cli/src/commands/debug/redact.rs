@@ -3,6 +3,7 @@
 //! The first defence is that `collect` requests no user data. This one covers URLs and free text in cluster metadata.
 
 use operations::hosting::LAST_OUTPUT;
+use partition::exception_text::without_message;
 use runtime::observe::codes;
 use serde_json::Value;
 
@@ -22,8 +23,8 @@ pub(super) fn json(name: &str, value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(|item| json(name, item)),
         Value::Object(fields) => {
             // A panic message may quote the data that caused it.
-            let is_panic = name == "last_panic"
-                || fields.values().any(|it| it.as_str() == Some(codes::REPLICA_PANICKED.id));
+            let is_code = |it: &Value| *it == codes::REPLICA_PANICKED.id || *it == codes::TASK_PANICKED.id;
+            let is_panic = name == "last_panic" || fields.values().any(is_code);
             for (name, field) in fields {
                 if is_panic && ["message", "description", "detail"].contains(&name.as_str()) {
                     *field = Value::from(REDACTED);
@@ -36,11 +37,15 @@ pub(super) fn json(name: &str, value: &mut Value) {
 }
 
 /// Reduces every URL to its scheme and host, because webhook and signed URLs have secrets in their path or query.
-/// Also removes the output of a hosted service, which warnings and failed upgrades quote.
+/// Also removes the output of a hosted service and the exception message of a held instance, which the warnings of
+/// older nodes and the upgrades that they stored may quote.
 pub(super) fn text(text: &str) -> String {
+    let example = text.find("; for example \"").and_then(|at| Some(at + text[at..].find("\": ")? + 3));
+    let text =
+        example.map_or_else(|| text.to_owned(), |at| [&text[..at], &without_message(&text[at..])].concat());
     let text = text
         .split_once(LAST_OUTPUT)
-        .map_or_else(|| text.to_owned(), |(cause, _)| [cause, LAST_OUTPUT, REDACTED].concat());
+        .map_or_else(|| text.clone(), |(cause, _)| [cause, LAST_OUTPUT, REDACTED].concat());
     let word = |word: &str| {
         let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
         let (authority, path) = rest.split_once(['/', '?', '#']).unwrap_or((rest, ""));
@@ -56,6 +61,13 @@ mod tests {
     fn the_output_of_a_service_is_removed() {
         let redacted = super::text("exited with status 1; last output: wrong password hunter2");
         assert_eq!(redacted, "exited with status 1; last output: [redacted]");
+    }
+
+    #[test]
+    fn the_exception_message_in_an_older_finding_is_removed() {
+        let redacted =
+            super::text(r#"hub a: 1 instance is held; for example "b": ValueError: 4111 [worker c]"#);
+        assert_eq!(redacted, r#"hub a: 1 instance is held; for example "b": ValueError [worker c]"#);
     }
 
     #[test]

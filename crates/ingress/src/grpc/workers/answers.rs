@@ -209,18 +209,20 @@ pub(super) fn check_turn(
     Ok(Some((token, command)))
 }
 
-/// Rejects a response without a token and redelivers the turn. Any failure in it is reported, since it would otherwise
-/// be lost.
+/// Rejects a response without a token and redelivers the turn. A failure in it is returned to the worker, since it
+/// would otherwise be lost. Its message is not logged, because it may quote a payload.
 fn unnamed(hub: &Hub, answer: &TurnAnswer) -> Status {
     if let Ok(instance) = InstanceId::parse(&answer.instance) {
         hub.unnamed(&instance);
     }
     let mut message = Invalid::Missing.to_string();
-    if let Some(failure) = answer.actions.iter().find_map(turn::failure) {
+    let failure = answer.actions.iter().find_map(turn::failure);
+    let error_type = failure.map(|it| format!("{:.QUOTED_CHARS_MAX$}", it.error_type));
+    tracing::warn!(code = codes::TOKEN_INVALID.id, hub = hub.name(), instance = %answer.instance, error_type, "{message}");
+    if let Some(failure) = failure {
         message.push_str(". The worker reported: ");
         message.extend(failure.error_message.chars().take(QUOTED_CHARS_MAX));
     }
-    tracing::warn!(code = codes::TOKEN_INVALID.id, hub = hub.name(), instance = %answer.instance, "{message}");
     invalid(&message)
 }
 

@@ -60,8 +60,9 @@ pub(super) async fn settle(
     if count == 0 || answer.requires_state || answer.failure_details.is_some() {
         // The batch had no effect, and may succeed on redelivery.
         if let Some(failure) = &answer.failure_details {
-            let why = &failure.error_message;
-            tracing::warn!(code = "OL-3008", hub = hub.name(), entity = %token.instance, why, "a worker failed to run an entity batch");
+            // The message may quote a payload.
+            let error_type = format!("{:.QUOTED_CHARS_MAX$}", failure.error_type);
+            tracing::warn!(code = "OL-3008", hub = hub.name(), entity = %token.instance, error_type, "a worker failed to run an entity batch");
         }
         hub.abandoned(&token);
         return Ok(());

@@ -39,7 +39,7 @@ pub async fn health(node: &Node) -> Vec<(Subject, Finding)> {
                 "at {} the replica on {} {}",
                 rfc3339::since_1970(at),
                 node_name(&layout, on),
-                panic.message
+                partition::exception_text::without_message(&panic.message)
             );
             let finding = Finding::own(codes::REPLICA_PANICKED.id, Health::Warning, detail);
             found.push((Kind::Partition(hub, partition).into(), finding));

@@ -32,13 +32,11 @@ fn only_a_deployer_reads_the_output_of_a_service() {
             Some(program.so_far()).filter(|it| it.contains(expected)).ok_or_else(|| program.transcript())
         })
     };
-    for (line, expected) in [
-        ("service show app", "status 3"),
-        ("service list", "status 3"),
-        ("status", "status 3"),
-        ("service logs app", "OL-2027"),
-    ] {
+    for (line, expected) in
+        [("service show app", "status 3"), ("service list", "status 3"), ("service logs app", "OL-2027")]
+    {
         read(&deployer, line, "s3cret");
         assert!(!read(&others, line, expected).contains("s3cret"), "{line}");
     }
+    assert!(!read(&deployer, "status", "status 3").contains("s3cret"));
 }

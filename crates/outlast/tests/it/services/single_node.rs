@@ -54,7 +54,12 @@ fn bad_services_are_rejected_or_reported() {
     }
 
     let failure = "exited with status 3; last output: <b>boom";
-    assert!(until_reported(&server, "status", failure)["notices"].to_string().contains("OL-8007"));
+    until_reported(&server, "service show loop", failure);
+    let status = until_reported(&server, "status", "exited with status 3");
+    assert!(
+        status["notices"].to_string().contains("OL-8007") && !status.to_string().contains("boom"),
+        "{status}"
+    );
     let health =
         until_it_is(|| server.get("/api/v1/health"), |health| health.contains("exited with status 3"));
     assert!(!health.contains("boom"), "{health}");
