@@ -3,15 +3,20 @@
 use std::collections::BTreeSet;
 
 use engine::catalog::{
-    Command, GrantLease, Lease, LeaseCause, LeaseMove, MoveLease, NodeView, NoteReturn, Party,
+    Command, CredentialView, GrantLease, Lease, LeaseCause, LeaseMove, MoveLease, NodeView, NoteReturn,
+    Party, Role,
 };
 use engine::id::NodeId;
+use engine::time::Timestamp;
+use node::leases::claim::Claim;
 use node::leases::preflight::Preflight;
 use node::leases::status::LeaseStatus;
 use node::testing::cluster::until;
 use node::testing::layout::layout;
 use operations::admin::handover::{self, successors};
+use operations::admin::lease_move::take_over;
 use partition::dispatch::{Needed, NeededKind, PerKind, Worker};
+use runtime::auth::Principal;
 use serde_json::{Value, json};
 
 use crate::tests::{Api, worker};
@@ -230,6 +235,31 @@ async fn makeprimary_returns_after_the_takeover_or_reports_its_blockers() {
         let lease = lease_of(&api).await;
         assert_eq!((lease.owner.as_str(), lease.epoch), ("west", 5));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_credential_moves_a_hub_only_to_a_site_with_workers() {
+    let api = standby().await;
+    let credential = CredentialView {
+        name: "shop".to_owned(),
+        app: "shop".to_owned(),
+        secret_hash: Vec::new().into(),
+        roles: vec![Role::Worker],
+        hubs: Vec::new(),
+        created: Timestamp::ZERO,
+        expires: None,
+        oidc_grants: Vec::new(),
+    };
+    let caller = Principal::Known(credential.into());
+    let claim =
+        Claim { hub: "orders".to_owned(), caller, site: "west".to_owned(), app: Some("shop".to_owned()) };
+    let refusal = take_over(api.node.clone(), claim.clone()).await.unwrap_err().to_string();
+    assert!(refusal.contains(r#"no worker is connected at site "west""#), "{refusal}");
+    assert_eq!(lease_of(&api).await.owner, "east");
+
+    let hub = api.hub("orders").await;
+    let _worker = hub.connect(Worker::of_all(PerKind { turns: 1, activities: 1, batches: 1 }, "west"));
+    assert_eq!(tokio::join!(take_over(api.node.clone(), claim), grant(&api)).0.unwrap().owner, "west");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

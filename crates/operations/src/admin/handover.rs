@@ -44,6 +44,8 @@ pub enum Blocker {
     PartitionsUnresponsive(String),
     #[error("no worker at {site} handles {work}")]
     NoWorker { site: String, work: String },
+    #[error("no worker is connected at {0}; start one, or ask an operator to move the hub")]
+    NoWorkerConnected(String),
     #[error("replicas at {site} are {entries} log entries behind")]
     ReplicationLag { site: String, entries: u64 },
 }

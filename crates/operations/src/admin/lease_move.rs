@@ -14,7 +14,7 @@ use node::leases::claim::{Claim, LeaseError};
 use node::leases::status::LeaseStatus;
 use node::{HubError, Node};
 use partition::messages::Unavailable;
-use runtime::auth::Principal;
+use runtime::auth::{Action, Principal, Resource, authorize};
 use runtime::observe::codes;
 
 use super::handover::{self, describe_owner};
@@ -78,6 +78,10 @@ async fn move_from(
     let preflight = if found.blockers.is_empty() && new.mode != MoveMode::Forced {
         let prospect = node.handover_preflight(&node.known_hub(hub).await?, &status.layout, party).await;
         handover::check_partitions(&prospect, &describe_owner(party), &mut found);
+        // An idle hub passes those checks at any site, and would stop with its next instance.
+        if !prospect.has_workers && authorize(caller, Action::Administer, Resource::Hub(hub)).is_err() {
+            found.blockers.push(handover::Blocker::NoWorkerConnected(describe_owner(party)));
+        }
         let (_, changes) = node.catalog().lease_and_changes(HubId(status.lease.hub)).await?;
         Some(lease_views::handover_preflight(&prospect, &changes))
     } else {
@@ -127,7 +131,7 @@ async fn move_from(
     Ok(moved)
 }
 
-/// The authenticated caller's name, or the claimed one on an unauthenticated listener.
+/// The authenticated caller's name, or the claimed one if it has no credential.
 fn requester(caller: &Principal, claimed: String) -> String {
     match caller {
         Principal::Local => claimed,
