@@ -14,7 +14,7 @@ use crate::routes::Reply;
 use crate::view::{self, Page};
 
 const COOKIE: &str = "__Secure-outlast-token";
-/// Listeners that authenticate always use TLS. `Lax` lets links from other sites open; GET changes nothing.
+/// Listeners beyond loopback authenticate only over TLS. `Lax` lets links from other sites open; GET changes nothing.
 pub(crate) const ATTRIBUTES: &str = "HttpOnly; Secure; SameSite=Lax";
 /// Browsers silently drop a cookie of more than 4,096 bytes.
 const TOKEN_BYTES_MAX: usize = 4_000;
@@ -70,6 +70,10 @@ pub(crate) fn page(host: &dyn Host, next: &str, refusal: Option<&ProblemBody>) -
                 "Token" input type="password" name="token" autocomplete="current-password" required autofocus;
             }
             button.button.accent { "Sign in" }
+        }
+        // A browser sends the cookie to every port of a host, including a loopback listener that needs no token.
+        @if refusal.is_some() {
+            form method="post" action="./sign-out" { button.quiet { "Forget the saved token" } }
         }
         p.muted { "A security admin can create a token:" }
         (view::command("outlast credential create NAME --role viewer"))

@@ -4,28 +4,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::rejection::{BytesRejection, PathRejection};
+use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use engine::id::{EntityId, InstanceId};
 use engine::limits;
 use engine::partition::command::RequestId;
 use engine::payload::has_mark;
 use http::request::Parts;
-use http::{HeaderMap, StatusCode, header};
+use http::{HeaderMap, header};
 use ingress::auth::ClientConnection;
 use ingress::request_id;
 use runtime::observe::codes;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use super::admission::BodyReader;
 use super::body_shape::BodyShape;
 use super::problem::Problem;
-
-/// How long a request's body may take to arrive.
-const BODY_WAIT: Duration = Duration::from_secs(30);
 
 /// `{hub}` of a path, not validated.
 #[derive(Debug)]
@@ -129,9 +126,9 @@ pub(super) struct Json<T>(pub(super) T);
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
     type Rejection = Problem;
 
-    async fn from_request(request: Request<Body>, state: &S) -> Result<Self, Problem> {
+    async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, Problem> {
         let shape = BodyShape::of(&request);
-        let Sent { is_json, bytes } = Sent::read(request, state).await?;
+        let Sent { is_json, bytes } = Sent::read(request).await?;
         if !is_json {
             return Err(not_json());
         }
@@ -146,9 +143,9 @@ pub(super) struct OptionalJson<T>(pub(super) T);
 impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequest<S> for OptionalJson<T> {
     type Rejection = Problem;
 
-    async fn from_request(request: Request<Body>, state: &S) -> Result<Self, Problem> {
+    async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, Problem> {
         let shape = BodyShape::of(&request);
-        let Sent { is_json, bytes } = Sent::read(request, state).await?;
+        let Sent { is_json, bytes } = Sent::read(request).await?;
         match (bytes.is_empty(), is_json) {
             (true, _) => Ok(Self(T::default())),
             (false, true) => decode(&bytes, &shape).map(Self),
@@ -157,8 +154,8 @@ impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequest<S> for OptionalJ
     }
 }
 
-/// Reads a body within its size and time limits, then checks that the caller's credential is still valid.
-pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> Result<Bytes, Problem> {
+/// Reads a body within its size, time and memory limits, then checks that the caller's credential is still valid.
+pub(super) async fn read(request: Request<Body>) -> Result<Bytes, Problem> {
     // Bodies are never decompressed, so a small one cannot expand.
     if request.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
         return Err(Problem::new(&codes::CONTENT_TYPE, "compressed bodies are not supported"));
@@ -167,18 +164,13 @@ pub(super) async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> R
         .extensions()
         .get::<Arc<ClientConnection>>()
         .map(|it| (Arc::clone(it), request.headers().clone()));
-    let read = tokio::time::timeout(BODY_WAIT, Bytes::from_request(request, state)).await;
+    let reader = request.extensions().get::<Arc<BodyReader>>().cloned();
+    let reader = reader.ok_or_else(|| Problem::new(&codes::INTERNAL, "the route has no memory budget"))?;
+    let read = reader.read(request.into_body()).await;
     if let Some((client, headers)) = credentials {
         client.recheck(&headers).map_err(super::permits::auth_problem)?;
     }
-    let late = || Problem::new(&codes::BODY_INVALID, "the body did not arrive within 30 seconds");
-    read.map_err(|_| late())?.map_err(|rejection: BytesRejection| {
-        if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE {
-            Problem::new(&codes::PAYLOAD_TOO_LARGE, "the body is longer than http.body_bytes_max")
-        } else {
-            Problem::new(&codes::BODY_INVALID, rejection.body_text())
-        }
-    })
+    read
 }
 
 /// Whether the content type is JSON.
@@ -195,8 +187,8 @@ pub(super) struct AnyJson(pub(super) Option<Box<RawValue>>);
 impl<S: Send + Sync> FromRequest<S> for AnyJson {
     type Rejection = Problem;
 
-    async fn from_request(request: Request<Body>, state: &S) -> Result<Self, Problem> {
-        let Sent { is_json, bytes } = Sent::read(request, state).await?;
+    async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, Problem> {
+        let Sent { is_json, bytes } = Sent::read(request).await?;
         match (bytes.is_empty(), is_json) {
             (true, _) => Ok(Self(None)),
             (false, true) => read_json(&bytes).map(Some).map(Self),
@@ -211,9 +203,9 @@ struct Sent {
 }
 
 impl Sent {
-    async fn read<S: Send + Sync>(request: Request<Body>, state: &S) -> Result<Self, Problem> {
+    async fn read(request: Request<Body>) -> Result<Self, Problem> {
         let is_json = is_json(request.headers());
-        Ok(Self { is_json, bytes: read(request, state).await? })
+        Ok(Self { is_json, bytes: read(request).await? })
     }
 }
 

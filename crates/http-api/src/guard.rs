@@ -1,4 +1,4 @@
-//! Middleware for browser protection, response headers and request metrics.
+//! Middleware for browser protection, admission control, response headers and request metrics.
 //!
 //! A web page must not reach a node on the user's machine. Three rules prevent it: `Host` must be an IP
 //! address or a known name (against DNS rebinding), `Origin` must be this node, and no response carries CORS
@@ -13,6 +13,7 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
+use ingress::auth::ListenerAuth;
 use ingress::unread::Unread;
 use runtime::auth::PROBE_HEADER;
 use runtime::observe::codes::{self, Code};
@@ -21,6 +22,7 @@ use super::problem::Problem;
 use super::{App, extract, functions, openapi, permits, ui};
 
 const ASK_A_MEMBER: &str = "Send the request to a current node of the cluster. `outlast explain OL-5017` says what to do with this one.";
+const PROBES: [&str; 3] = ["/healthz", "/readyz", "/readyz/hubs/{hub}"];
 const HEADERS: [(HeaderName, &str); 6] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (
@@ -39,13 +41,9 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     let method = method_label(request.method());
     let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str).to_owned();
     // With TLS, the browser itself rejects a name that is not in the certificate.
-    let hosts = app.authenticator.is_none().then_some(app.http.hosts_allowed.as_slice());
+    let hosts = (!matches!(app.auth, ListenerAuth::Proof(_))).then_some(app.http.hosts_allowed.as_slice());
     // Load balancers probe these with any host or none, and they reveal nothing.
-    let checked = if ["/healthz", "/readyz", "/readyz/hubs/{hub}"].contains(&route.as_str()) {
-        Ok(())
-    } else {
-        check(request.headers(), hosts)
-    };
+    let checked = if PROBES.contains(&route.as_str()) { Ok(()) } else { check(request.headers(), hosts) };
     let mut response = match checked {
         Ok(()) if ui::ROUTES.contains(&route.as_str()) => next.run(request).await,
         Ok(()) => permits::admit(request, &app, next).await.into_response(),
@@ -54,8 +52,10 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
-    if !app.api.serves() {
-        // A load balancer picks another node only for a new connection.
+    let is_overloaded =
+        response.extensions().get::<&'static Code>().is_some_and(|it| it.id == codes::OVERLOADED.id);
+    if is_overloaded || !app.api.serves() {
+        // A load balancer picks another node only for a new connection, and an idle one would occupy a slot.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     let time = app.api.monotonic().saturating_sub(begun);
@@ -101,28 +101,42 @@ pub(super) async fn reject_unused_input(mut request: Request, next: Next) -> Res
     Ok(next.run(request).await)
 }
 
+/// Applies admission control, and gives the request a reader for its body.
+pub(super) async fn limit(State(app): State<App>, mut request: Request, next: Next) -> Response {
+    let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
+    let is_exempt = PROBES.contains(&route) || route == "/metrics";
+    let admitted = check_announced_size(request.headers(), app.http.body_bytes_max)
+        .and_then(|()| (!is_exempt).then(|| app.admission.admit_request()).transpose());
+    match admitted {
+        Ok(_permit) => {
+            // This reference keeps the body's share of the budget while the handler runs.
+            let reader = app.admission.body_reader(app.http.body_bytes_max);
+            request.extensions_mut().insert(Arc::clone(&reader));
+            next.run(request).await
+        }
+        Err(problem) if request.uri().path().starts_with(functions::BASE) => {
+            functions::Refused::from(problem).into_response()
+        }
+        Err(problem) => problem.into_response(),
+    }
+}
+
 /// Rejects a body by its `Content-Length`, before it is invited or read.
 ///
 /// A slightly oversized body that is already in flight is read first, because many clients do not see a
 /// response until they have finished sending.
-pub(super) async fn reject_announced_size(State(app): State<App>, request: Request, next: Next) -> Response {
-    let (headers, limit) = (request.headers(), app.http.body_bytes_max);
+fn check_announced_size(headers: &HeaderMap, limit: usize) -> Result<(), Problem> {
     let tolerated = if headers.contains_key(header::EXPECT) { limit } else { limit.saturating_mul(2) };
     let length =
         headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
-    let Some(length) = length.filter(|length| *length > tolerated) else { return next.run(request).await };
+    let Some(length) = length.filter(|length| *length > tolerated) else { return Ok(()) };
     let detail = format!("the body is longer than http.body_bytes_max: {length} bytes exceed {limit}");
-    let problem = Problem::new(&codes::PAYLOAD_TOO_LARGE, detail);
-    if request.uri().path().starts_with(functions::BASE) {
-        functions::Refused::from(problem).into_response()
-    } else {
-        problem.into_response()
-    }
+    Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, detail))
 }
 
 /// Rejects any body except the placeholders that some clients always send.
 pub(super) async fn require_empty_body(request: Request) -> Result<(), Problem> {
-    match extract::read(request, &()).await?.trim_ascii() {
+    match extract::read(request).await?.trim_ascii() {
         b"" | b"{}" | b"null" => Ok(()),
         _ => Err(Problem::new(&codes::BODY_INVALID, "this operation takes no body")),
     }

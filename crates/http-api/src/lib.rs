@@ -5,6 +5,7 @@
 //! handler module declares its routes once (see `route_table`).
 
 mod access;
+mod admission;
 mod backup;
 mod body_shape;
 mod cluster;
@@ -53,12 +54,12 @@ use std::time::Duration;
 
 use api::Instance;
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 use engine::catalog;
 use engine::catalog::AdminOp;
 use engine::id::InstanceId;
-use ingress::auth::{Authenticator, ListenerAuth};
+use ingress::auth::ListenerAuth;
+use ingress::auth::refusals::RecentRefusals;
 use node::Node;
 use node::catalog::access::{audit_event, audited, barred};
 use node::catalog::credentials::AuthError;
@@ -81,9 +82,9 @@ struct App {
     api: Arc<NodeApi>,
     metrics: Arc<Metrics>,
     http: Arc<config::Http>,
-    /// Set on listeners that require authentication.
-    authenticator: Option<Arc<Authenticator>>,
-    refusals: Arc<refusals::RecentRefusals>,
+    auth: ListenerAuth,
+    refusals: Arc<RecentRefusals>,
+    admission: Arc<admission::Admission>,
 }
 
 tokio::task_local! {
@@ -109,7 +110,7 @@ impl App {
 
     /// The caller of the current request.
     fn caller(&self) -> Result<Principal, Problem> {
-        if self.authenticator.is_none() {
+        if matches!(self.auth, ListenerAuth::Open) {
             return Ok(Principal::Local);
         }
         let unauthenticated = |_| Problem::new(&codes::NOT_AUTHENTICATED, AuthError::Missing.to_string());
@@ -123,13 +124,18 @@ impl App {
         id: InstanceId,
         timeout: Duration,
     ) -> Result<Option<Instance>, Problem> {
+        let Some(_permit) = self.admission.admit_waiter() else {
+            let found = self.api.wait(hub, id, Duration::ZERO).await?;
+            let must_wait = !timeout.is_zero() && found.as_ref().is_some_and(|it| !it.status.is_final());
+            return if must_wait { Err(admission::too_many_waiters()) } else { Ok(found) };
+        };
         let found = self.api.wait(hub, id, timeout);
-        let (Some(authenticator), Principal::Known(known)) = (&self.authenticator, self.caller()?) else {
+        let (Some(verifier), Principal::Known(known)) = (self.auth.verifier(), self.caller()?) else {
             return found.await;
         };
         tokio::select! {
             biased;
-            () = authenticator.until_over(&known) => {
+            () = verifier.until_over(&known) => {
                 Err(Problem::new(&codes::NOT_AUTHENTICATED, "the credential was revoked, or has expired"))
             }
             found = found => found,
@@ -194,11 +200,11 @@ pub fn router(
     settings: &config::Http,
     auth: &ListenerAuth,
 ) -> Router {
-    let authenticator = match auth {
-        ListenerAuth::Open => None,
-        ListenerAuth::Proof(authenticator) => Some(Arc::clone(authenticator)),
-    };
-    let app = App { api, metrics, http: Arc::new(settings.clone()), authenticator, refusals: Arc::default() };
+    let (http, auth) = (Arc::new(settings.clone()), auth.clone());
+    router_of(App { api, metrics, http, auth, refusals: Arc::default(), admission: Arc::default() })
+}
+
+fn router_of(app: App) -> Router {
     let routed = Router::new()
         .merge(routes::TABLE.router.clone())
         .merge(functions::TABLE.router.clone())
@@ -206,12 +212,11 @@ pub fn router(
         .method_not_allowed_fallback(|| async {
             Problem::new(&codes::METHOD_NOT_ALLOWED, "this path does not support the method")
         })
-        .layer(DefaultBodyLimit::max(settings.body_bytes_max))
         .layer(from_fn_with_state(app.clone(), queued::middleware))
         .layer(from_fn_with_state(app.clone(), guard::fail_fast))
         .layer(from_fn(guard::response_budget))
         .layer(from_fn(guard::reject_unused_input))
-        .layer(from_fn_with_state(app.clone(), guard::reject_announced_size))
+        .layer(from_fn_with_state(app.clone(), guard::limit))
         .layer(from_fn_with_state(app.clone(), guard::guard))
         .with_state(app.clone());
     // Layers run after routing, so rewriting the path needs an outer router.

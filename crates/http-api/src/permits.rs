@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use axum::extract::{MatchedPath, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use ingress::auth::ClientConnection;
+use ingress::auth::{ClientConnection, ListenerAuth};
 use node::catalog::credentials::AuthError;
 use runtime::auth::{Action, Denied, Principal, Resource, authorize, authorize_somewhere};
 use runtime::observe::codes;
@@ -17,7 +17,8 @@ use runtime::oidc::TokenError;
 use self::Need::{Authenticated, Hub, HubOr, Node, Nothing, Somewhere};
 use super::extract::path_values;
 use super::problem::Problem;
-use super::{CALLER, functions, refusals, routes};
+use super::refusals::AuditedRefusals;
+use super::{CALLER, functions, routes};
 
 /// The permission that a route requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,13 +44,11 @@ pub static PERMITS: LazyLock<Vec<(&str, &str, Need)>> = LazyLock::new(|| {
 });
 
 impl Need {
-    fn is_administrative(self) -> bool {
-        use Action::{Administer, Deploy, Recover, Secure};
+    /// The action, or the first of two.
+    pub(super) fn action(self) -> Option<Action> {
         match self {
-            Nothing | Authenticated => false,
-            Node(it) | Hub(it) | HubOr(it, _) | Somewhere(it) => {
-                matches!(it, Administer | Recover | Secure | Deploy)
-            }
+            Nothing | Authenticated => None,
+            Node(it) | Hub(it) | HubOr(it, _) | Somewhere(it) => Some(it),
         }
     }
 }
@@ -61,13 +60,16 @@ pub(super) async fn admit(request: Request, app: &super::App, next: Next) -> Res
         return Ok(next.run(request).await);
     };
     let method = if request.method() == http::Method::HEAD { "GET" } else { request.method().as_str() };
-    if app.authenticator.is_none() && method == "GET" {
+    let client = request.extensions().get::<Arc<ClientConnection>>();
+    let is_local =
+        matches!(app.auth, ListenerAuth::Open) || client.is_some_and(|it| it.is_local(request.headers()));
+    if is_local && method == "GET" {
         return Ok(CALLER.scope(Principal::Local, next.run(request)).await);
     }
     let need = PERMITS.iter().find(|it| (it.0, it.1) == (method, path.as_str())).map(|it| it.2);
-    let audited = need.filter(|it| method != "GET" && it.is_administrative());
-    let target = audited.map(|_| format!("{method} {}", request.uri().path()));
-    let (caller, admitted) = if app.authenticator.is_none() {
+    let audited = need.filter(|_| method != "GET").and_then(|need| AuditedRefusals::of(path.as_str(), need));
+    let audited = audited.map(|refusals| (refusals, format!("{method} {}", request.uri().path())));
+    let (caller, admitted) = if is_local {
         (Principal::Local, Ok(request))
     } else if need == Some(Nothing) {
         return Ok(next.run(request).await);
@@ -84,8 +86,8 @@ pub(super) async fn admit(request: Request, app: &super::App, next: Next) -> Res
             Err(denied) => Problem::from(denied).into_response(),
         }
     });
-    Ok(match target {
-        Some(target) => refusals::audit(app, caller.name(), &target, Box::pin(handler)).await,
+    Ok(match audited {
+        Some((refusals, target)) => refusals.around(app, caller.name(), &target, Box::pin(handler)).await,
         None => handler.await,
     })
 }
@@ -102,7 +104,7 @@ async fn identify(
         Err(AuthError::NotReady) if app.api.bootstrap_wait().is_some() => {
             return Err(Problem::without_cluster());
         }
-        found => Principal::Known(found.map_err(auth_problem)?),
+        found => found.map_err(auth_problem)?,
     };
     let (mut parts, body) = request.into_parts();
     let hub = if path.as_str().starts_with(functions::BASE) {
@@ -117,9 +119,12 @@ pub(super) fn auth_problem(why: AuthError) -> Problem {
     let code = match why {
         AuthError::NotReady => &codes::NOT_READY,
         AuthError::Oidc(TokenError::ProviderUnavailable) => &codes::OIDC_UNAVAILABLE,
-        AuthError::Missing | AuthError::Unknown | AuthError::Expired | AuthError::Oidc(_) => {
-            &codes::NOT_AUTHENTICATED
-        }
+        AuthError::Missing
+        | AuthError::Forwarded
+        | AuthError::UntrustedUser
+        | AuthError::Unknown
+        | AuthError::Expired
+        | AuthError::Oidc(_) => &codes::NOT_AUTHENTICATED,
     };
     Problem::new(code, why.to_string())
 }

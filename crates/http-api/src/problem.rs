@@ -277,13 +277,8 @@ mod tests {
     #[test]
     fn every_request_error_code_has_an_explicit_status() {
         for code in codes::all().filter(|code| code.id.starts_with("OL-2")) {
-            let is_grpc_only = [
-                codes::METADATA_INVALID,
-                codes::MESSAGE_MISSING,
-                codes::BACKEND_SERVICE,
-                codes::DAPR_UNSUPPORTED,
-            ]
-            .contains(code);
+            let is_grpc_only =
+                [codes::METADATA_INVALID, codes::BACKEND_SERVICE, codes::DAPR_UNSUPPORTED].contains(code);
             let server_error = if *code == codes::OIDC_UNAVAILABLE { 503 } else { 501 };
             assert!(
                 is_grpc_only || status(code).is_client_error() || status(code).as_u16() == server_error,

@@ -21,7 +21,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use ingress::auth::ListenerAuth;
+use ingress::auth::{ClientConnection, ListenerAuth};
 use ingress::unread::{ResponseBudget, Unread};
 use runtime::accept::{Callers, accept};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -30,7 +30,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
 /// Concurrent connections. Further ones wait in the accept queue.
-const CONNECTIONS_MAX: usize = 1_024;
+pub(super) const CONNECTIONS_MAX: usize = 1_024;
+/// With fewer free slots, a connection closes after its response, so that idle ones do not keep probes out.
+const SPARE_CONNECTIONS: usize = CONNECTIONS_MAX / 16;
 /// How long a request's head may take, and a connection may be idle.
 const HEAD_WAIT: Duration = Duration::from_secs(30);
 /// Bytes of a request's head.
@@ -86,25 +88,33 @@ async fn listen(listener: TcpListener, router: Router, auth: ListenerAuth, stop:
 
 /// Serves a connection, after a TLS handshake if the listener requires one.
 async fn admit(
-    (stream, _permit): (TcpStream, OwnedSemaphorePermit),
+    (stream, permit): (TcpStream, OwnedSemaphorePermit),
     unread: Arc<Unread>,
     router: TowerToHyperService<Router>,
     auth: ListenerAuth,
     closed: watch::Receiver<bool>,
 ) {
-    let router = service_fn(|mut request: http::Request<Incoming>| {
-        request.extensions_mut().insert(Arc::clone(&unread));
-        answer(&router, request)
-    });
+    let (router, unread, slots) = (&router, &unread, &**permit.semaphore());
+    let serve_client = move |client: Option<Arc<ClientConnection>>| {
+        service_fn(move |mut request: http::Request<Incoming>| {
+            request.extensions_mut().insert(Arc::clone(unread));
+            if let Some(client) = &client {
+                request.extensions_mut().insert(Arc::clone(client));
+            }
+            answer(router, request, slots)
+        })
+    };
     match auth {
-        ListenerAuth::Open => unread.around(connection(stream, router, closed)).await,
+        ListenerAuth::Open => unread.around(connection(stream, serve_client(None), closed)).await,
+        ListenerAuth::Loopback(loopback) => {
+            if let Some(client) = loopback.receive(&stream).await {
+                unread.around(connection(stream, serve_client(Some(client)), closed)).await;
+            }
+        }
         ListenerAuth::Proof(authenticator) => {
             if let Some((stream, client)) = authenticator.receive(stream).await {
-                let router = service_fn(|mut request: http::Request<Incoming>| {
-                    request.extensions_mut().insert(Arc::clone(&client));
-                    router.call(request)
-                });
-                client.stay(unread.around(connection(stream, router, closed))).await;
+                let service = serve_client(Some(Arc::clone(&client)));
+                client.stay(unread.around(connection(stream, service, closed))).await;
             }
         }
     }
@@ -115,13 +125,15 @@ async fn admit(
 async fn answer(
     router: &TowerToHyperService<Router>,
     request: http::Request<Incoming>,
+    slots: &Semaphore,
 ) -> Result<Response, Infallible> {
     // Reading would send `100 Continue` and solicit the body.
     let waits_for_leave = request.headers().contains_key(header::EXPECT);
     let (head, body) = request.into_parts();
     let body = SharedBody(Arc::new(Mutex::new(Some(body))));
     let mut response = router.call(http::Request::from_parts(head, body.clone())).await?;
-    if !body.is_end_stream() && (waits_for_leave || !body.discard().await) {
+    let has_unread_body = !body.is_end_stream() && (waits_for_leave || !body.discard().await);
+    if has_unread_body || slots.available_permits() < SPARE_CONNECTIONS {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     Ok(response)
@@ -245,6 +257,20 @@ mod tests {
         idle.read_exact(&mut first).await.expect("an answer");
         stop.send(()).expect("it runs");
         server.await.expect("it ends although the connection is open");
+    }
+
+    #[tokio::test]
+    async fn connection_is_not_kept_alive_when_few_slots_are_free() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let mut stream =
+            TcpStream::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
+        stream.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.expect("it reads");
+        let accepted = accept(&listener, &Arc::new(Semaphore::new(SPARE_CONNECTIONS)), Callers::Http).await;
+        let (unread, router) =
+            (ResponseBudget::new(SHORT_BYTES_MAX).share(), TowerToHyperService::new(Router::new()));
+        let (_closing, closed) = watch::channel(false);
+        admit(accepted, unread, router, ListenerAuth::Open, closed).await;
+        assert!(read(&mut stream).await.contains("connection: close"));
     }
 
     #[tokio::test]

@@ -10,15 +10,16 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::middleware::{from_fn, from_fn_with_state};
-use axum::response::{Redirect, Response};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use http::{HeaderValue, header};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use ingress::auth::ClientConnection;
+use ingress::auth::loopback::is_forwarded;
 use runtime::oidc::{Provider, Providers};
 
-use super::{App, NodeApi, guard};
+use super::{App, NodeApi, admission, guard};
 
 pub(super) const ROUTES: [&str; 4] = ["/", "/ui", "/ui/", "/ui/{page}"];
 const FORM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,11 +29,14 @@ struct InProcessHost {
     api: Router,
     node: Arc<NodeApi>,
     connection: Option<Arc<ClientConnection>>,
+    /// Whether the browser's request came through a proxy.
+    is_forwarded: bool,
 }
 
 /// Serves the explorer, and passes all other paths to `api`.
 pub(super) fn mount(app: App, api: Router) -> Router {
-    let host = InProcessHost { api: api.clone(), node: Arc::clone(&app.api), connection: None };
+    let host =
+        InProcessHost { api: api.clone(), node: Arc::clone(&app.api), connection: None, is_forwarded: false };
     let [root, without_slash, index, pages] = ROUTES;
     // Relative, so that it works behind a path prefix.
     let redirect = get(|| async { Redirect::temporary("ui/") });
@@ -48,15 +52,26 @@ pub(super) fn mount(app: App, api: Router) -> Router {
 }
 
 async fn serve(State(host): State<InProcessHost>, request: Request) -> Response {
-    let host = InProcessHost { connection: request.extensions().get().cloned(), ..host };
+    let host = InProcessHost {
+        connection: request.extensions().get().cloned(),
+        is_forwarded: is_forwarded(request.headers()),
+        ..host
+    };
     let (head, body) = request.into_parts();
     let form = tokio::time::timeout(FORM_TIMEOUT, to_bytes(body, explorer::FORM_BYTES_MAX)).await;
-    explorer::respond(&host, Request::from_parts(head, form.ok().and_then(Result::ok))).await.map(Body::from)
+    let Ok(form) = form else {
+        return admission::late("the form did not arrive within", FORM_TIMEOUT).into_response();
+    };
+    explorer::respond(&host, Request::from_parts(head, form.ok())).await.map(Body::from)
 }
 
 impl InProcessHost {
     fn oidc(&self) -> Result<&Provider, &'static str> {
-        let provider = self.connection.as_ref().and_then(|it| it.authenticator.access.oidc.get());
+        let provider = self
+            .connection
+            .as_ref()
+            .filter(|it| it.is_encrypted())
+            .and_then(|it| it.verifier.access.oidc.get());
         provider.map(Providers::for_explorer).ok_or("OIDC is not configured for this address")
     }
 }
@@ -65,6 +80,9 @@ impl explorer::Host for InProcessHost {
     fn send(&self, mut request: Request<String>) -> explorer::PendingResponse<'_> {
         // The guard has already checked the browser's `Host`.
         request.headers_mut().insert(header::HOST, HeaderValue::from_static("localhost"));
+        if self.is_forwarded {
+            request.headers_mut().insert(header::VIA, HeaderValue::from_static("1.1 explorer"));
+        }
         if let Some(connection) = &self.connection {
             request.extensions_mut().insert(Arc::clone(connection));
         }

@@ -1,4 +1,4 @@
-//! The gRPC listener, and what it shares with the HTTP API: binding, TLS and client authentication.
+//! The gRPC listener, and what it shares with the HTTP API: binding, TLS, client authentication and memory budgets.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use engine::partition::command::{RequestId, StartOrchestration};
 use engine::partition::view::InstanceView;
 use tokio::runtime::{Builder, Runtime};
 
+pub mod arriving;
 pub mod auth;
 pub mod bind;
 pub mod calls;

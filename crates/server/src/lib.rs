@@ -16,12 +16,15 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture, join};
 use http_api::{Addresses, NodeApi};
+use ingress::arriving;
+use ingress::auth::failures::Failures;
+use ingress::auth::loopback::{LoopbackAuth, Trusted};
 use ingress::auth::tls::{Certificates, Protocol};
-use ingress::auth::{Authenticator, HANDSHAKE_MAX, ListenerAuth};
+use ingress::auth::{Authenticator, HANDSHAKE_MAX, ListenerAuth, Verifier};
 use ingress::bind::{BindError, bind, bind_if_free};
 use ingress::calls::CallThreads;
 use ingress::grpc::{self, Phase};
-use node::catalog::credentials::Access;
+use node::catalog::credentials::Refresh;
 use node::cluster::{Place, watchdog};
 use node::lifecycle::background;
 use node::queued;
@@ -108,7 +111,7 @@ impl Server {
         let cancel_listeners = listeners.cancel_on_drop();
         let api = NodeApi::new(config.clone(), platform.clone(), Arc::clone(&metrics), addresses.clone());
         let api = Arc::new(api);
-        let authenticators = Authenticators::new(&config, &platform, api.access())?;
+        let authenticators = Authenticators::new(&config, &platform, &api)?;
         for listener in listening.http {
             let stopped = reached(phase.subscribe(), Phase::Stopped);
             let listener_auth = authenticators.of(&listener, Protocol::Http);
@@ -286,34 +289,43 @@ fn service_endpoints(addresses: &Addresses) -> Endpoints {
 /// Interval for checking the certificate files.
 const RELOAD_EVERY: Duration = Duration::from_secs(5);
 
-/// The authenticators of all listeners; `None` if no authentication is required.
+/// The authenticators of all listeners.
 struct Authenticators {
+    loopback: Arc<LoopbackAuth>,
+    /// `None` without a TLS certificate.
     guarded: Option<[Arc<Authenticator>; 2]>,
 }
 
 impl Authenticators {
-    fn new(config: &Config, platform: &Platform, access: &Arc<Access>) -> Result<Self, Error> {
+    fn new(config: &Config, platform: &Platform, api: &NodeApi) -> Result<Self, Error> {
+        let access = api.access();
         let (disk, clock) = (Arc::clone(&platform.disk), Arc::clone(&platform.clock));
         let certificates = config.tls.as_ref().map(|tls| Certificates::open(tls, disk, clock));
         let certificates = certificates.transpose().map_err(Error::Tls)?.map(Arc::new);
         if let Some(provider) = runtime::oidc::Providers::new(config, &platform.disk) {
             access.oidc.get_or_init(|| provider);
         }
-        let failures = Arc::default();
+        let (access, clock) = (Arc::clone(access), Arc::clone(&platform.clock));
+        let verifier = Arc::new(Verifier { access, failures: Failures::default(), clock });
         let guarded = certificates.map(|certificates| {
             [Protocol::Grpc, Protocol::Http].map(|protocol| {
                 Arc::new(Authenticator {
                     protocol,
-                    access: Arc::clone(access),
+                    verifier: Arc::clone(&verifier),
                     certificates: Arc::clone(&certificates),
-                    failures: Arc::clone(&failures),
                     unauthenticated: Arc::default(),
-                    clock: Arc::clone(&platform.clock),
                     timeout: HANDSHAKE_MAX,
                 })
             })
         });
-        Ok(Self { guarded })
+        let trusted = if config.insecure {
+            Trusted::Anyone
+        } else if api.addresses().guarded.is_empty() {
+            Trusted::LocalUsers
+        } else {
+            Trusted::own_user_and_root()
+        };
+        Ok(Self { loopback: Arc::new(LoopbackAuth::new(verifier, trusted)), guarded })
     }
 
     fn of(&self, listener: &Listener, protocol: Protocol) -> ListenerAuth {
@@ -321,13 +333,20 @@ impl Authenticators {
         let authenticator = authenticators
             .filter(|_| listener.is_guarded)
             .find(|authenticator| authenticator.protocol == protocol);
-        authenticator
-            .map_or(ListenerAuth::Open, |authenticator| ListenerAuth::Proof(Arc::clone(authenticator)))
+        let is_exposed = listener.address().is_some_and(|it| !it.ip().is_loopback());
+        match authenticator {
+            Some(authenticator) => ListenerAuth::Proof(Arc::clone(authenticator)),
+            None if is_exposed && self.loopback.trusted == Trusted::Anyone => ListenerAuth::Open,
+            None => ListenerAuth::Loopback(Arc::clone(&self.loopback)),
+        }
     }
 
-    /// Keeps certificates and credentials up to date, if any listener uses them.
+    /// Keeps certificates and credentials up to date.
     fn watch(self, node: &Arc<Node>, tasks: &Supervisor) {
-        let Some([authenticator, _]) = self.guarded else { return };
+        let access = &self.loopback.verifier.access;
+        let start = if self.guarded.is_some() { Refresh::FromStart } else { Refresh::OnFirstUse };
+        access.spawn(node, tasks, start);
+        let Some([authenticator, _]) = &self.guarded else { return };
         let context = (Arc::clone(&authenticator.certificates), Arc::clone(node.metrics()));
         tasks.spawn("certificate reload", &context, |(certificates, metrics), _| {
             repeat(RELOAD_EVERY, move || {
@@ -335,10 +354,9 @@ impl Authenticators {
                 metrics.certificates.ends(Certificate::Clients, certificates.ends());
             })
         });
-        if let Some(providers) = authenticator.access.oidc.get() {
+        if let Some(providers) = access.oidc.get() {
             providers.spawn(tasks);
         }
-        authenticator.access.spawn(node, tasks);
     }
 }
 
@@ -401,11 +419,6 @@ impl Listening {
     }
 }
 
-/// Idle timeout for a request message. Clients send it immediately, and even a slow link delivers part of it.
-const MESSAGE_WAIT: Duration = Duration::from_secs(30);
-/// Matches the node's limit on bytes in flight to partitions.
-const ARRIVING_BYTES_MAX: usize = 256 << 20;
-
 async fn serve_grpc(
     node: Arc<Node>,
     listener: TcpListener,
@@ -416,8 +429,8 @@ async fn serve_grpc(
     let options = grpc::Options {
         message_bytes_max: settings.message_bytes_max,
         keepalive: settings.keepalive,
-        message_wait: MESSAGE_WAIT,
-        arriving_bytes_max: ARRIVING_BYTES_MAX,
+        message_wait: arriving::IDLE_MAX,
+        arriving_bytes_max: arriving::BYTES_MAX,
         reflection: settings.reflection,
         take_over: operations::admin::lease_move::take_over,
     };

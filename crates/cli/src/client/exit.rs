@@ -29,6 +29,7 @@ pub(super) fn exit_of(status: StatusCode, code: &str) -> Exit {
         | StatusCode::UNSUPPORTED_MEDIA_TYPE => Exit::Usage,
         StatusCode::SERVICE_UNAVAILABLE
         | StatusCode::INSUFFICIENT_STORAGE
+        | StatusCode::REQUEST_TIMEOUT
         | StatusCode::TOO_MANY_REQUESTS => Exit::Unavailable,
         StatusCode::GATEWAY_TIMEOUT => Exit::OutcomeUnknown,
         _ => Exit::Failure,

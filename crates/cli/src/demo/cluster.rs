@@ -166,6 +166,8 @@ impl Cluster {
                 ("OUTLAST_TLS__KEY", key.display().to_string()),
                 ("OUTLAST_GRPC__LISTEN_TLS", "127.0.0.1:0".to_owned()),
                 ("OUTLAST_HTTP__LISTEN_TLS", "127.0.0.1:0".to_owned()),
+                // The demo forwards its open addresses for every local user, also where a node cannot identify them.
+                ("OUTLAST_SECURITY__INSECURE", "true".to_owned()),
             ]);
         }
         put("ca.pem", &created.ca)

@@ -50,7 +50,8 @@ impl FromRequestParts<App> for Call {
             .map_err(|error| Problem::new(&codes::PARAMETER_INVALID, error.body_text()))?;
         check_hub(&query.0)?;
         let path = path_values(parts, app).await?;
-        let is_encrypted = parts.extensions.get::<Arc<ClientConnection>>().is_some();
+        let is_encrypted =
+            parts.extensions.get::<Arc<ClientConnection>>().is_some_and(|it| it.is_encrypted());
         let mut call = Self {
             respelt_hub: None,
             path,
@@ -202,10 +203,10 @@ pub(super) struct Content {
 impl<S: Send + Sync> FromRequest<S> for Content {
     type Rejection = Refused;
 
-    async fn from_request(request: Request<Body>, state: &S) -> Result<Self, Refused> {
+    async fn from_request(request: Request<Body>, _state: &S) -> Result<Self, Refused> {
         let is_json = is_json(request.headers());
         let declared = charset::declared(request.headers());
-        Ok(Self { is_json, bytes: charset::to_utf8(read(request, state).await?, &declared) })
+        Ok(Self { is_json, bytes: charset::to_utf8(read(request).await?, &declared) })
     }
 }
 

@@ -78,6 +78,11 @@ impl NodeApi {
         }
     }
 
+    /// Where the server listens.
+    pub fn addresses(&self) -> &Addresses {
+        &self.addresses
+    }
+
     /// The credentials that this node knows.
     pub fn access(&self) -> &Arc<Access> {
         &self.access

@@ -22,7 +22,8 @@ use serde_json::Value;
 use tonic::codegen::Service as _;
 
 use super::worker;
-use crate::{Addresses, App, NodeApi, router};
+use crate::admission::Admission;
+use crate::{Addresses, App, NodeApi, router_of};
 
 /// Real time that starts on 1 January 2026.
 #[derive(Debug)]
@@ -62,15 +63,22 @@ impl Api {
         let api =
             Arc::new(NodeApi::new(config.clone(), platform, Arc::clone(&metrics), Addresses::default()));
         api.serve_node(Arc::clone(node));
-        let router = router(Arc::clone(&api), Arc::clone(&metrics), &config.http, &ListenerAuth::Open);
         let app = App {
             api,
             metrics,
             http: Arc::new(config.http.clone()),
-            authenticator: None,
+            auth: ListenerAuth::Open,
             refusals: Arc::default(),
+            admission: Arc::default(),
         };
-        Self { app, node: Arc::clone(node), router, _running: None }
+        Self { router: router_of(app.clone()), app, node: Arc::clone(node), _running: None }
+    }
+
+    /// Replaces the listener's limits.
+    pub(crate) fn limited(mut self, admission: Admission) -> Self {
+        self.app.admission = Arc::new(admission);
+        self.router = router_of(self.app.clone());
+        self
     }
 
     async fn without_hubs(site: &str) -> Self {

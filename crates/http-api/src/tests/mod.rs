@@ -148,3 +148,31 @@ async fn failed_purges_get_distinct_errors() {
     assert_eq!(code("open").await.as_deref(), Some("OL-2013"));
     assert_eq!(code("gone").await.as_deref(), Some("OL-2010"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn surplus_requests_get_a_retryable_refusal_and_probes_pass() {
+    let api = Api::with(&[("open", Status::Running), ("done", Status::Completed)]).await;
+    let api = api.limited(admission::Admission::new(32 << 10, 2, 1));
+    let (instances, hub) = ("/api/v1/hubs/orders/instances", api.hub("orders").await);
+    let wait = async |id: &str| api.get(&format!("{instances}/{id}/wait?timeout=60")).await;
+    let others = async {
+        node::testing::cluster::until(async || hub.watchers().count() == 1).await;
+        let start = json!({ "name": "Order", "input": "x".repeat(33 << 10) });
+        for refused in [wait("open").await, api.post(instances, start).await] {
+            assert_eq!((refused.status.as_u16(), refused.code().as_deref()), (503, Some("OL-4006")));
+            assert!(refused.headers.contains_key("retry-after") && refused.headers["connection"] == "close");
+        }
+        assert_eq!(wait("done").await.status, StatusCode::OK);
+        let _last = api.app.admission.admit_request().unwrap();
+        assert_eq!(wait("done").await.code().as_deref(), Some("OL-4006"));
+        for probe in ["/healthz", "/metrics"] {
+            assert_eq!(api.get(probe).await.status, StatusCode::OK, "{probe}");
+        }
+    };
+    tokio::select! {
+        biased;
+        ended = wait("open") => panic!("the first request did not wait: {}", ended.text),
+        () = others => {}
+    }
+    assert!(api.app.admission.admit_waiter().is_some());
+}

@@ -8,6 +8,7 @@ use engine::catalog;
 use engine::id::{EntityId, InstanceId};
 use engine::partition::command::{Command, RequestId};
 use engine::partition::effect::Reply;
+use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use node::catalog::credentials::AuthError;
 use node::{HUB_DEFAULT, Hub};
@@ -74,15 +75,15 @@ impl Call {
     /// Authenticates and authorizes a call before its message is read.
     pub(super) async fn begin(caller: UnauthenticatedCall, metadata: MetadataMap) -> Result<Self, Status> {
         let UnauthenticatedCall { shared, rpc, connection, peer, unread } = caller;
+        // Without a credential there is nothing to check again later.
+        let connection = connection.filter(|it| !it.is_local(metadata.as_ref()));
         let principal = match &connection {
             None => Principal::Local,
-            // Boxed, so that open listeners do not pay for the size of this future.
-            Some(connection) => Principal::Known(
-                Box::pin(connection.identify(metadata.as_ref()))
-                    .await
-                    .inspect_err(|_| peer.liveness.on_unauthenticated(rpc))
-                    .map_err(status::unproved)?,
-            ),
+            // Boxed, so that calls without a credential do not pay for the size of this future.
+            Some(connection) => Box::pin(connection.identify(metadata.as_ref()))
+                .await
+                .inspect_err(|_| peer.liveness.on_unauthenticated(rpc))
+                .map_err(status::unproved)?,
         };
         let mut call = Self { shared, rpc, metadata, principal, peer, unread, connection, hub_name: None };
         call.hub_name = call.text("taskhub").map(Box::from);
@@ -93,8 +94,24 @@ impl Call {
                 call.hub_name = Some(name.into());
             }
         }
-        call.authorize(Resource::Hub(call.hub_name()))?;
+        if let Err(denied) = call.authorize(Resource::Hub(call.hub_name())) {
+            call.audit_denial().await;
+            return Err(denied);
+        }
         Ok(call)
+    }
+
+    /// Audits a denied call that would have ended or removed instances, or changed a hub.
+    fn audit_denial(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let terminates =
+                matches!(self.rpc, Rpc::TerminateInstance | Rpc::SkipGracefulOrchestrationTerminations);
+            if terminates || matches!(self.rpc.action(), Action::Purge | Action::Administer) {
+                let target = format!("{} {:.64}", self.rpc.name(), self.hub_name());
+                let Shared { node, refusals, .. } = &*self.shared;
+                refusals.record(node, self.principal.name(), &target, &codes::DENIED).await;
+            }
+        })
     }
 
     /// Reads the request, then authenticates again, because the caller controls how long reading takes.
@@ -125,7 +142,7 @@ impl Call {
         async move {
             match (connection, principal) {
                 (Some(connection), Principal::Known(known)) => {
-                    Box::pin(connection.authenticator.until_over(&known)).await
+                    Box::pin(connection.verifier.until_over(&known)).await
                 }
                 _ => std::future::pending().await,
             }
@@ -210,13 +227,13 @@ impl Call {
         Ok(id)
     }
 
-    /// The worker's site: this node's, unless the worker declares another on an open listener.
+    /// The worker's site: this node's, unless the worker has no credential and declares another.
     pub(super) fn site(&self) -> Result<&str, Status> {
         let label = if self.is_known() { None } else { self.label("outlast-site")? };
         Ok(label.unwrap_or_else(|| self.shared.node.gateway().site()))
     }
 
-    /// The worker's app, from its credential. On an open listener, the worker may declare one.
+    /// The worker's app, from its credential. A worker without one may declare it.
     pub(super) fn app(&self) -> Result<&str, Status> {
         match &self.principal {
             Principal::Known(credential) => Ok(&credential.app),

@@ -72,8 +72,12 @@ async fn admit(
     mut service: TaskHubService,
     listener_auth: ListenerAuth,
 ) {
+    if let ListenerAuth::Loopback(loopback) = &listener_auth {
+        let Some(client_connection) = loopback.receive(&stream).await else { return };
+        service.connection = Some(client_connection);
+    }
     match listener_auth {
-        ListenerAuth::Open => connection(stream, service).await,
+        ListenerAuth::Open | ListenerAuth::Loopback(_) => connection(stream, service).await,
         // Boxed, so that open listeners do not pay for the size of this future.
         ListenerAuth::Proof(authenticator) => {
             Box::pin(async move {

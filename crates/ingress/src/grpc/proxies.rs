@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::metadata::MetadataMap;
 
 use super::peer::Peer;
 
@@ -17,12 +16,6 @@ const OPENING_BYTES_MAX: usize = 256;
 const HEADER_TABLE_SIZE: u16 = 1;
 const MAX_CONCURRENT_STREAMS: u16 = 3;
 const INITIAL_WINDOW_SIZE: u16 = 4;
-
-pub(super) fn is_forwarded(metadata: &MetadataMap) -> bool {
-    ["forwarded", "x-forwarded-for", "x-forwarded-proto", "x-real-ip", "via", "l5d-client-id"]
-        .into_iter()
-        .any(|key| metadata.contains_key(key))
-}
 
 /// Judges a connection by its first HTTP/2 settings, or returns `None` until they are complete.
 ///

@@ -29,6 +29,7 @@ use super::status;
 use super::unary::SHORT_BYTES_MAX;
 use super::workers::parts::Parts;
 use crate::auth::ListenerAuth;
+use crate::auth::refusals::RecentRefusals;
 use crate::unread::ResponseBudget;
 
 /// The service's name, for health checks.
@@ -94,6 +95,7 @@ pub(super) struct Shared {
     pub(super) from_clients: Arc<Semaphore>,
     /// A separate budget for workers, so that clients cannot force them to redo work.
     pub(super) from_workers: Arc<Semaphore>,
+    pub(super) refusals: RecentRefusals,
 }
 
 impl Shared {
@@ -155,6 +157,7 @@ async fn listen(
         budget: ResponseBudget::new(SHORT_BYTES_MAX),
         from_clients: Arc::new(Semaphore::new(options.arriving_bytes_max)),
         from_workers: Arc::new(Semaphore::new(options.arriving_bytes_max)),
+        refusals: RecentRefusals::default(),
     });
     let service = TaskHubService {
         shared: Arc::clone(&shared),

@@ -82,7 +82,9 @@ impl hyper::service::Service<HttpRequest<Incoming>> for TaskHubService {
                 "Outlast does not serve BackendService; use the storage provider Outlast.DurableFunctions \
                  or a standalone Durable Task SDK (OL-2110)",
             ),
-            None if self.connection.is_none() => Box::pin(self.clone().other(request.map(Body::new))),
+            None if !self.connection.as_ref().is_some_and(|it| it.is_encrypted()) => {
+                Box::pin(self.clone().other(request.map(Body::new)))
+            }
             None => refuse(
                 &codes::DENIED,
                 Code::PermissionDenied,

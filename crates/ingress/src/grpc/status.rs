@@ -40,9 +40,12 @@ pub(super) fn unproved(why: AuthError) -> Status {
     let (kind, code) = match why {
         AuthError::NotReady => (&codes::NOT_READY, Code::Unavailable),
         AuthError::Oidc(TokenError::ProviderUnavailable) => (&codes::OIDC_UNAVAILABLE, Code::Unavailable),
-        AuthError::Missing | AuthError::Unknown | AuthError::Expired | AuthError::Oidc(_) => {
-            (&codes::NOT_AUTHENTICATED, Code::Unauthenticated)
-        }
+        AuthError::Missing
+        | AuthError::Forwarded
+        | AuthError::UntrustedUser
+        | AuthError::Unknown
+        | AuthError::Expired
+        | AuthError::Oidc(_) => (&codes::NOT_AUTHENTICATED, Code::Unauthenticated),
     };
     coded(kind, code, why.to_string())
 }

@@ -12,11 +12,9 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, Incoming};
-use partition::messages::Unavailable;
 use prost::Message;
 use runtime::auth::Action;
 use runtime::observe::codes;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::{Code, Status};
 
@@ -25,11 +23,12 @@ use super::rpc::Rpc;
 use super::serve::{Options, Shared};
 use super::status;
 use super::workers::{FromWorker, dapr, invalid_utf8, message_limit};
+use crate::arriving::{self, Reservation};
 
 /// Bytes before a message: whether it is compressed, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
 /// Messages up to this length are limited only by their number, in both directions.
-pub(super) const SHORT_BYTES_MAX: usize = 16 << 10;
+pub(super) const SHORT_BYTES_MAX: usize = arriving::SHORT_BYTES_MAX;
 
 /// A request whose message was rejected.
 pub(super) struct Refused {
@@ -79,7 +78,7 @@ pub(super) async fn read_on(
         let Some(data) = data_of(body.frame().await)? else { return Ok(None) };
         *ahead = data;
     }
-    let (mut gathered, mut reservation) = (PartialBody::default(), Reservation::of(&shared.from_workers));
+    let (mut gathered, mut reservation) = (PartialBody::default(), Reservation::default());
     loop {
         let is_whole = gathered.take_from(ahead);
         gathered.check(shared.options.message_bytes_max)?;
@@ -89,7 +88,9 @@ pub(super) async fn read_on(
         if is_whole {
             break;
         }
-        reservation.hold(gathered.bytes().len())?;
+        reservation
+            .hold(gathered.bytes().len(), &shared.from_workers)
+            .map_err(|why| status::unavailable(&why))?;
         let Some(data) = next(body, &shared.options).await? else { break };
         *ahead = data;
     }
@@ -115,32 +116,6 @@ fn data_of(frame: Option<hyper::Result<Frame<Bytes>>>) -> Result<Option<Bytes>, 
         status::coded(&codes::UNAVAILABLE, Code::Unavailable, format!("the request was interrupted: {error}"))
     })?;
     Ok(frame.and_then(|frame| frame.into_data().ok()))
-}
-
-/// One message's share of the budget for partly received messages.
-struct Reservation<'a> {
-    all: &'a Semaphore,
-    held: Option<SemaphorePermit<'a>>,
-}
-
-impl<'a> Reservation<'a> {
-    fn of(all: &'a Semaphore) -> Self {
-        Self { all, held: None }
-    }
-
-    /// Reserves memory for the bytes received, or rejects the call. Waiting would fill the connection's
-    /// flow-control window and block the other requests from finishing.
-    fn hold(&mut self, bytes: usize) -> Result<(), Status> {
-        if bytes <= SHORT_BYTES_MAX {
-            return Ok(());
-        }
-        let held = self.held.take();
-        let lacking = bytes - held.as_ref().map_or(0, SemaphorePermit::num_permits);
-        let more = self.all.try_acquire_many(u32::try_from(lacking).unwrap_or(u32::MAX));
-        let more = self.held.insert(more.map_err(|_| status::unavailable(&Unavailable::Overloaded))?);
-        held.into_iter().for_each(|held| more.merge(held));
-        Ok(())
-    }
 }
 
 /// gRPC prescribes INTERNAL for this.
@@ -185,11 +160,11 @@ impl PartialBody {
         rpc: Rpc,
     ) -> Result<Option<(Vec<u8>, InflatedShare)>, Status> {
         let budget = if rpc.action() == Action::Work { &shared.from_workers } else { &shared.from_clients };
-        let mut reservation = Reservation::of(budget);
+        let mut reservation = Reservation::default();
         while let Some(data) = next(body, &shared.options).await? {
             self.add(data);
             self.check(shared.options.message_bytes_max)?;
-            reservation.hold(self.bytes().len())?;
+            reservation.hold(self.bytes().len(), budget).map_err(|why| status::unavailable(&why))?;
         }
         if !is_compressed(self.bytes()) {
             return Ok(None);
@@ -366,18 +341,6 @@ mod tests {
             }
             assert_eq!(found, ["abc", "", "d"], "{size}");
         }
-    }
-
-    #[test]
-    fn message_over_the_budget_is_rejected_and_releases_its_reservation() {
-        let arriving = Semaphore::new(100_000);
-        let [mut first, mut second] = [&arriving; 2].map(Reservation::of);
-        first.hold(60_000).and(second.hold(30_000)).unwrap();
-        let refusal = second.hold(40_001).unwrap_err();
-        assert_eq!(refusal.metadata().get(status::CODE).unwrap().to_str().unwrap(), "OL-4006");
-        first.hold(100_000).unwrap();
-        assert_eq!(arriving.available_permits(), 0);
-        assert!(second.hold(SHORT_BYTES_MAX).is_ok(), "a short one needs none");
     }
 
     #[test]

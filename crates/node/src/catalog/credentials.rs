@@ -44,6 +44,12 @@ pub enum AuthError {
     /// The caller presented no credentials.
     #[error("the request has no credentials")]
     Missing,
+    /// A request without credentials reached a loopback listener through a proxy.
+    #[error("the request was forwarded by a proxy and has no credentials")]
+    Forwarded,
+    /// A request without credentials reached a loopback listener that does not trust its user.
+    #[error("the request has no credentials, and this node trusts only its own user and root without them")]
+    UntrustedUser,
     /// No credential matches.
     #[error("unknown token or certificate; it may have been revoked")]
     Unknown,
@@ -53,6 +59,15 @@ pub enum AuthError {
     /// An OIDC token was not accepted.
     #[error(transparent)]
     Oidc(TokenError),
+}
+
+/// When a node starts to refresh its credentials.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refresh {
+    /// At startup.
+    FromStart,
+    /// With the first [`Access::catch_up`], on a node whose callers need no credentials.
+    OnFirstUse,
 }
 
 /// The hash that is stored instead of the token.
@@ -178,10 +193,18 @@ impl Access {
         );
     }
 
+    /// Whether a [`Self::catch_up`] has been served, so that the cache is kept current from now on.
+    pub fn has_caught_up(&self) -> bool {
+        *self.settled.borrow() > 0
+    }
+
     /// Starts keeping the credentials current.
-    pub fn spawn(self: &Arc<Self>, node: &Arc<Node>, tasks: &Supervisor) {
+    pub fn spawn(self: &Arc<Self>, node: &Arc<Node>, tasks: &Supervisor, start: Refresh) {
         let context = (Arc::clone(self), Arc::clone(node));
-        tasks.spawn("credentials", &context, |(access, node), task| async move {
+        tasks.spawn("credentials", &context, move |(access, node), task| async move {
+            if start == Refresh::OnFirstUse {
+                drop(access.cache_misses.subscribe().wait_for(|misses| *misses > 0).await);
+            }
             access.follow(&node, &task).await
         });
     }

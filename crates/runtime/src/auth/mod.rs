@@ -19,7 +19,7 @@ pub const PROBE_HEADER: &str = "outlast-probe";
 /// The identity of a caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {
-    /// A caller on a listener that requires no credentials.
+    /// A caller whom the listener trusts without credentials.
     Local,
     /// Another node of the cluster, authenticated by its session.
     Node(NodeId),

@@ -1,7 +1,7 @@
 //! Listen addresses that always require TLS and authentication.
 //!
-//! Trust depends on the listen address, not the caller's address. A local proxy or tunnel makes every caller
-//! appear to come from loopback, so it needs a separate listener.
+//! A local proxy or tunnel that adds no header makes every caller appear to be its own user, so it needs a
+//! separate listener.
 
 use std::net::SocketAddr;
 

@@ -588,13 +588,13 @@ pub const SETTINGS: &[Setting] = &[
         "security.trust_loopback",
         Kind::Flag,
         "true",
-        "Grant full access on loopback addresses without TLS or authentication, except those in `grpc.listen_tls` and `http.listen_tls`. Set it to `false` on shared machines, but create a security-admin credential first to avoid locking yourself out.",
+        "Serve loopback addresses without TLS, except those in `grpc.listen_tls` and `http.listen_tls`. A request without a token has full access there, unless a proxy forwarded it. On a node with a TLS listener, it must also come from the node's user or root. Create a security-admin credential before you set it to `false`, or you lock yourself out.",
     ),
     setting(
         "security.insecure",
         Kind::Flag,
         "false",
-        "Allow non-loopback addresses without `tls.certificate`, and so without encryption or authentication. The node logs a warning every minute while such an address is open.",
+        "Allow non-loopback addresses without `tls.certificate`, and so without encryption or authentication. The node logs a warning every minute while such an address is open. Loopback addresses then also trust proxies and all users.",
     ),
     setting(
         "upgrade.binary_dir",

@@ -87,7 +87,7 @@ pub struct Config {
 /// Authentication policy for loopback addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loopback {
-    /// Callers have full access without credentials.
+    /// Local callers have full access without credentials; see `ingress::auth::loopback`.
     Trusted,
     /// Callers authenticate as on any other address.
     AsOthers,

@@ -4,6 +4,7 @@
 //! another hub and for all hubs.
 
 mod app_lease;
+mod loopback;
 mod reach;
 mod roles;
 
@@ -537,16 +538,13 @@ async fn certificate_authenticates_as_the_credential_with_its_name() {
 async fn idle_clients_do_not_block_others() {
     let guarded = Guarded::start().await;
     let config = guarded.server.node.config().clone();
-    let authenticators =
-        Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
+    let authenticators = Authenticators::new(&config, guarded.server.node.platform(), &guarded.server.api);
     let [grpc, _] = authenticators.expect("they fit").guarded.expect("there is a certificate");
     let short_timeout = Arc::new(Authenticator {
         protocol: Protocol::Grpc,
-        access: Arc::clone(&grpc.access),
+        verifier: Arc::clone(&grpc.verifier),
         certificates: Arc::clone(&grpc.certificates),
-        failures: Arc::default(),
         unauthenticated: Arc::default(),
-        clock: Arc::clone(&grpc.clock),
         timeout: Duration::from_millis(300),
     });
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
@@ -584,8 +582,7 @@ async fn unauthenticated_connections_are_limited_per_address() {
     let guarded = Guarded::start().await;
     guarded.add_credential("ann", Role::Worker, &[OWN]).await;
     let config = guarded.server.node.config().clone();
-    let authenticators =
-        Authenticators::new(&config, guarded.server.node.platform(), guarded.server.api.access());
+    let authenticators = Authenticators::new(&config, guarded.server.node.platform(), &guarded.server.api);
     let [authenticator, _] = authenticators.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");

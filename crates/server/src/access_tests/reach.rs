@@ -103,7 +103,7 @@ async fn connection_closes_when_its_certificates_ca_is_removed() {
     let authenticators = Authenticators::new(
         guarded.server.node.config(),
         guarded.server.node.platform(),
-        guarded.server.api.access(),
+        &guarded.server.api,
     );
     let [authenticator, _] = authenticators.expect("they fit").guarded.expect("there is a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

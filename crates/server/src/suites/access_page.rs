@@ -12,7 +12,7 @@ fn access_page() -> String {
 
 <!-- Generated; do not edit. `cargo xtask fix` regenerates it. -->
 
-On a listener that requires authentication, each call and route needs one of the listed roles. A credential that is limited to some task hubs is valid only for those hubs, and not for cluster-wide operations. Loopback listeners allow everything, unless `security.trust_loopback` is off or the address is in `grpc.listen_tls` or `http.listen_tls`.
+Each call and route needs one of the listed roles. A credential that is limited to some task hubs is valid only for those hubs, and not for cluster-wide operations. Only [trusted callers on loopback](../operations/tls-and-authentication.md#loopback) may do everything without a credential.
 ".to_owned();
     let roles = |needs: &dyn Fn(Role) -> bool| {
         let named: Vec<&str> = ROLES.into_iter().filter(|role| needs(*role)).map(role_name).collect();
@@ -24,7 +24,7 @@ On a listener that requires authentication, each call and route needs one of the
     }
     page += "\n## gRPC\n\n| call | roles |\n|---|---|\n";
     by_call.iter().for_each(|(call, roles)| page.push_str(&format!("| `{call}` | {roles} |\n")));
-    page += "\n`CreateTaskHub` with `recreateIfExists` also requires recovery-admin, because it permanently removes the existing hub. `MakePrimary` also requires operator if it takes the hub from another app.\n";
+    page += "\n`CreateTaskHub` with `recreateIfExists` also requires recovery-admin, because it permanently removes the existing hub. `MakePrimary` also requires operator if it takes the hub from another app, or to a site without workers.\n";
     page += "\n## HTTP\n\n| route | roles |\n|---|---|\n";
     for (method, path, need) in PERMITS.iter() {
         let roles = match need {

@@ -13,9 +13,9 @@ use partition::dispatch::{RETENTION_SINCE, UNCONFIRMED_MAX};
 use peers::work::{Items, token_of};
 use tokio::sync::watch;
 
+use crate::auth::loopback::is_forwarded;
 use crate::grpc::call::{Call, is_rust_sdk};
 use crate::grpc::peer::Peer;
-use crate::grpc::proxies;
 use crate::grpc::rpc::Rpc;
 use crate::grpc::serve::{Phase, Shared};
 
@@ -165,7 +165,7 @@ impl Attachment {
         };
         call.peer.liveness.0.send_modify(|signs| signs.streams_opened += 1);
         let before = call.peer.liveness.signs();
-        let is_proxied = before.is_proxy || proxies::is_forwarded(&call.metadata);
+        let is_proxied = before.is_proxy || is_forwarded(call.metadata.as_ref());
         if is_proxied {
             items.expect_responses_anywhere();
         }

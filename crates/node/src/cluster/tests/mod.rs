@@ -29,7 +29,7 @@ use partition::messages::Unavailable;
 use replication::Membership;
 
 use super::reconciler::Driver;
-use crate::catalog::credentials::{Access, token_hash};
+use crate::catalog::credentials::{Access, Refresh, token_hash};
 use crate::testing::cluster::*;
 use crate::{Hub, HubError, Node, StartError};
 
@@ -151,7 +151,7 @@ async fn node_starting_without_catalog_quorum_reopens_its_cached_hubs() {
     second.end(&net).await;
     let third = start(&net, 3, third.end(&net).await).await;
     let (mut watch, access) = (third.node.catalog().watch(), Arc::new(Access::default()));
-    access.spawn(&third.node, third.node.tasks());
+    access.spawn(&third.node, third.node.tasks(), Refresh::FromStart);
     let knows_ann = async {
         let mut ticker = tokio::time::interval(Duration::from_millis(20));
         while access.by_token("her token", engine::time::Timestamp::ZERO).is_err() {

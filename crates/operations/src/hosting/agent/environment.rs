@@ -83,7 +83,9 @@ pub(super) async fn prepare(
     let ((node, host), configured) = (name_and_host(agent), config.hosting.hostname.as_str());
     let Endpoints { grpc, http } = agent.endpoints;
     let uses_tls = grpc.iter().chain(&http).any(|it| it.is_tls);
-    let (token, credential) = uses_tls.then(|| issue_credential(agent, service, definition)).unzip();
+    // Beside a TLS listener, loopback trusts no other user without a token.
+    let needs_token = uses_tls || (user.is_some() && config.tls.is_some());
+    let (token, credential) = needs_token.then(|| issue_credential(agent, service, definition)).unzip();
     let provided = [
         ("OUTLAST_ENDPOINT", grpc.map(|it| it.url(&host, configured))),
         ("OUTLAST_GRPC_ADDRESS", grpc.map(|it| it.authority(&host, configured))),

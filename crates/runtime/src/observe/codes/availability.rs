@@ -30,7 +30,7 @@ super::codes! { AVAILABILITY_CODES
         "Preserve the data directory, run `outlast doctor`, and report the bug with the surrounding log lines."
     }
     Error OVERLOADED "OL-4006" "node is overloaded" {
-        "The request queue is full, or the request waited too long behind large payloads, large lists or purges, or checkpoints on a slow disk."
+        "The request queue is full, or the request waited too long behind large payloads, large lists or purges, or checkpoints on a slow disk. A listener also refuses large requests beyond its memory budget, and HTTP requests or waits beyond its limits."
         "The request was rejected. Nothing was changed."
         "Retry with backoff. Check `outlast status`, and the fsync latency and `outlast_rows_unstored_bytes` in /metrics."
     }

@@ -138,8 +138,8 @@ super::codes! { REQUEST_CODES
         "Nothing was changed. This check prevents cross-site request forgery against a node on loopback."
         "Call the API from a program, or from a page that this node serves."
     }
-    Error MESSAGE_MISSING "OL-2034" "gRPC request message timed out" {
-        "A gRPC call started, but no more of its request message arrived for 30 seconds."
+    Error MESSAGE_MISSING "OL-2034" "request timed out while it was being sent" {
+        "No more of a gRPC request message or an HTTP body arrived for 30 seconds, or an HTTP body took more than five minutes."
         "The call was cancelled. Nothing was changed."
         "Retry the call. If this happens often, check for a proxy that buffers requests between the caller and the node."
     }
@@ -254,9 +254,9 @@ super::codes! { REQUEST_CODES
         "Check the replicas with `outlast partition show HUB PARTITION` and their nodes with `outlast node list`. A new replica needs time to catch up."
     }
     Error NOT_AUTHENTICATED "OL-2070" "authentication failed: credentials are missing or invalid" {
-        "This address requires authentication. The request had no credentials, a token that is mistyped, revoked or expired, or a client certificate whose name matches no credential."
+        "The request had a token that is mistyped, revoked, expired or of another cluster, a client certificate whose name matches no credential, or no credentials where they are required. Loopback requires them from a proxy and, on a node with a TLS listener, from all users but the node's own and root."
         "Nothing was changed."
-        "Send `authorization: Bearer TOKEN`. The CLI reads the token from OUTLAST_TOKEN or `--token-file`. Create a token with `outlast credential create`."
+        "Send `authorization: Bearer TOKEN`. The CLI reads the token from OUTLAST_TOKEN or `--token-file`. Create a token with `outlast credential create`. On the node's machine, its user or root can omit the token."
     }
     Error CREDENTIAL_NOT_FOUND "OL-2071" "credential not found" {
         "No credential has this name. It may have been revoked."
