@@ -8,6 +8,7 @@ pub mod health;
 pub mod hex;
 pub mod observe;
 pub mod oidc;
+pub mod pem;
 pub mod retry;
 pub mod tasks;
 #[doc(hidden)]

@@ -14,8 +14,6 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::args::Global;
@@ -62,16 +60,9 @@ pub(super) fn trusted_roots(global: &Global, server: &str) -> Result<RootCertSto
 pub(super) fn read_roots(path: &Path) -> Result<RootCertStore, Failed> {
     let mut roots = RootCertStore::empty();
     let unusable = |why: String| Failed::usage(format!("--ca {}: {why}", path.display()));
-    let bytes = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
-    // Comments between certificates may be in any encoding.
-    let pem = runtime::text::decode(&bytes).map_or(bytes, String::into_bytes);
-    for root in CertificateDer::pem_slice_iter(&pem) {
-        let added = root.map_err(|error| error.to_string());
-        let added = added.and_then(|root| roots.add(root).map_err(|error| error.to_string()));
-        added.map_err(unusable)?;
-    }
-    if roots.is_empty() {
-        return Err(unusable("the file contains no certificate".to_owned()));
+    let pem = crate::args::text_file::read_pem(path).map_err(|error| unusable(error.to_string()))?;
+    for root in runtime::pem::certificates(&pem).map_err(unusable)? {
+        roots.add(root).map_err(|error| unusable(error.to_string()))?;
     }
     Ok(roots)
 }

@@ -217,7 +217,7 @@ impl Cluster {
         };
         let mut access = Access::token(token);
         if let Some(path) = &self.ca {
-            let pem = crate::args::text_file::read(path)
+            let pem = crate::args::text_file::read_pem(path)
                 .map_err(|why| Failed::usage(format!("{}: {why}", path.display())))?;
             access = access.and_then(|it| it.ca_certificate(&pem));
         }

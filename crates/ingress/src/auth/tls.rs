@@ -3,7 +3,6 @@
 //! TLS 1.2 and 1.3 are offered. An unusable new file is reported once, and the old certificate stays in use.
 //! The CA for peer connections (`peers::net::tls`) grants no access here.
 
-use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -11,11 +10,9 @@ use std::time::Duration;
 use peers::Refusal;
 use peers::identity::validity::end_of;
 use peers::net::Wall;
-use platform::{Clock, Disk, Mode};
-use runtime::config;
+use platform::{Clock, Disk};
 use runtime::observe::codes;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use runtime::{config, pem, text};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
@@ -36,9 +33,9 @@ pub enum Protocol {
 /// The contents of the files.
 #[derive(Clone, PartialEq, Eq)]
 struct Texts {
-    certificate: Vec<u8>,
-    key: Vec<u8>,
-    client_authority: Option<Vec<u8>>,
+    certificate: String,
+    key: String,
+    client_authority: Option<String>,
 }
 
 #[derive(Debug)]
@@ -147,32 +144,15 @@ fn not_reloaded(why: &str) {
 }
 
 fn read(files: &config::Tls, disk: &dyn Disk) -> Result<Texts, String> {
-    let one = |path: &Path| read_file(disk, path).map_err(|error| format!("{}: {error}", path.display()));
+    let one = |path: &Path| {
+        let text = text::read(disk, path, FILE_BYTES_MAX).map(text::Decoded::lossy);
+        text.map_err(|error| format!("{}: {error}", path.display()))
+    };
     Ok(Texts {
         certificate: one(&files.certificate)?,
         key: one(&files.key)?,
         client_authority: files.client_authority.as_deref().map(one).transpose()?,
     })
-}
-
-fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
-    let file = disk.open(path, Mode::Read)?;
-    let length = file.len()?;
-    if length > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("the file is too large ({length} bytes)")));
-    }
-    let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-    file.read_at(&mut bytes, 0)?;
-    Ok(bytes)
-}
-
-fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match all {
-        Ok(all) if all.is_empty() => Err(format!("{what} has no certificate")),
-        Ok(all) => Ok(all),
-        Err(error) => Err(format!("{what}: {error}")),
-    }
 }
 
 fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
@@ -185,7 +165,7 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
         None => None,
         Some(authority) => {
             let mut roots = RootCertStore::empty();
-            for root in certificates("tls.client_ca", authority)? {
+            for root in pem::certificates(authority).map_err(|why| format!("tls.client_ca: {why}"))? {
                 roots.add(root).map_err(|error| format!("tls.client_ca: {error}"))?;
             }
             // A client without a certificate may have a token.
@@ -200,12 +180,18 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
         None => builder.with_no_client_auth(),
         Some(verifier) => builder.with_client_cert_verifier(verifier),
     };
-    let key = PrivateKeyDer::from_pem_slice(&texts.key).map_err(|error| format!("tls.key: {error}"))?;
-    let chain = certificates("tls.certificate", &texts.certificate)?;
+    let key = pem::private_key(&texts.key).map_err(|why| format!("tls.key: {why}"))?;
+    let chain = pem::certificates(&texts.certificate).map_err(|why| format!("tls.certificate: {why}"))?;
     let ends = chain.iter().filter_map(end_of).min();
     let mut config = builder
         .with_single_cert(chain, key)
-        .map_err(|error| format!("tls.certificate and tls.key: {error}"))?;
+        .map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => {
+                "tls.key does not belong to the first certificate in tls.certificate, which must be the server's own"
+                    .to_owned()
+            }
+            error => format!("tls.certificate: {error}"),
+        })?;
     // A client that resumes a session would not present its certificate again.
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});

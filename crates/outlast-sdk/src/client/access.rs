@@ -46,8 +46,12 @@ impl Bearer {
     }
 }
 
+/// `std::fs::read_to_string` keeps it.
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
 fn header_of(token: &str) -> Result<HeaderValue, Error> {
-    let header = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+    let header =
+        HeaderValue::try_from(format!("Bearer {}", token.trim_start_matches(BYTE_ORDER_MARK).trim()));
     let mut header = header.map_err(|_| Error::Invalid("token".to_owned()))?;
     header.set_sensitive(true);
     Ok(header)
@@ -107,7 +111,7 @@ impl Access {
     pub fn ca_certificate(mut self, pem: &str) -> Result<Self, Error> {
         let invalid = || Error::Invalid("CA certificate is not valid PEM".to_owned());
         let mut roots = self.authorities.take().unwrap_or_else(RootCertStore::empty);
-        for root in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        for root in CertificateDer::pem_slice_iter(pem.replace(BYTE_ORDER_MARK, "").as_bytes()) {
             roots.add(root.map_err(|_| invalid())?).map_err(|_| invalid())?;
         }
         if roots.is_empty() {

@@ -339,7 +339,10 @@ impl Files {
         }
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
         file.read_at(&mut bytes, 0).map_err(failed)?;
-        String::from_utf8(bytes).map(Some).map_err(|_| self.corrupt_file(name, "the file is not valid UTF-8"))
+        runtime::text::decode(&bytes)
+            .exact()
+            .map(Some)
+            .map_err(|why| self.corrupt_file(name, &why.to_string()))
     }
 
     fn read_needed(&self, name: &str) -> Result<String, Refusal> {

@@ -2,16 +2,15 @@
 //!
 //! The browser keeps the PKCE verifier in a cookie, so any node can finish a sign-in. The nonce is derived from it.
 
-use std::io;
-use std::path::Path;
-
 use base64_simd::{STANDARD, URL_SAFE_NO_PAD};
 use http::{Request, header};
-use platform::Mode;
 use sha2::{Digest as _, Sha256};
 use url::{Url, form_urlencoded};
 
 use super::Provider;
+use crate::text;
+
+const SECRET_BYTES_MAX: u64 = 64 << 10;
 
 fn challenge(verifier: &str) -> String {
     URL_SAFE_NO_PAD.encode_to_string(Sha256::digest(verifier))
@@ -57,8 +56,8 @@ impl Provider {
             ("code_verifier", verifier),
         ];
         if let Some(path) = &self.config.secret_file {
-            let secret =
-                self.read_secret(path).map_err(|error| format!("oidc.explorer_secret_file: {error}"))?;
+            let secret = text::read(&*self.disk, path, SECRET_BYTES_MAX).and_then(text::Decoded::exact);
+            let secret = secret.map_err(|error| format!("oidc.explorer_secret_file: {error}"))?;
             let pair = format!("{}:{}", api::percent_encode(client_id), api::percent_encode(secret.trim()));
             request =
                 request.header(header::AUTHORIZATION, format!("Basic {}", STANDARD.encode_to_string(pair)));
@@ -75,13 +74,5 @@ impl Provider {
         let claims = verify().map_err(|error| error.to_string())?;
         let is_ours = claims["nonce"] == challenge(verifier);
         is_ours.then(|| token.to_owned()).ok_or_else(|| "the ID token belongs to another sign-in".to_owned())
-    }
-
-    fn read_secret(&self, path: &Path) -> io::Result<String> {
-        let file = self.disk.open(path, Mode::Read)?;
-        let length = u16::try_from(file.len()?).map_err(|_| io::Error::other("the file is too large"))?;
-        let mut bytes = vec![0; usize::from(length)];
-        file.read_at(&mut bytes, 0)?;
-        String::from_utf8(bytes).map_err(io::Error::other)
     }
 }

@@ -18,8 +18,11 @@ use serde_json::json;
 
 use super::config::{self, Directory};
 use super::{ask, doctor};
-use crate::args::Global;
+use crate::args::{Global, text_file};
 use crate::failed::{Exit, Failed};
+
+/// Reports and plans hold a copy of the catalog.
+const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// Subcommands of `outlast cluster recover`.
 #[derive(Debug, Subcommand)]
@@ -182,15 +185,18 @@ fn refused(place: Option<&Path>, refusal: &Refusal) -> Failed {
 }
 
 fn read<T>(file: &Path, decode: fn(&[u8]) -> Result<T, Refusal>) -> Result<T, Failed> {
-    let text = crate::args::text_file::read(file)
+    let text = text_file::read_up_to(file, FILE_BYTES_MAX)
         .map_err(|error| Failed::usage(format!("cannot read {}: {error}", file.display())))?;
     decode(text.as_bytes()).map_err(|it| refused(Some(file), &it))
 }
 
 /// Atomically writes a file that only its owner can read. An existing one must be empty or `is_replaceable`.
 fn write(file: &Path, text: &str, is_replaceable: impl Fn(&[u8]) -> bool) -> Result<(), Failed> {
-    let is_ours =
-        || file.is_file() && std::fs::read(file).is_ok_and(|old| old.is_empty() || is_replaceable(&old));
+    let is_ours = || {
+        file.is_file()
+            && text_file::read_up_to(file, FILE_BYTES_MAX)
+                .is_ok_and(|old| old.is_empty() || is_replaceable(old.as_bytes()))
+    };
     if file.exists() && !is_ours() {
         return Err(Failed::usage(format!("{} exists and holds something else", file.display()))
             .next("choose another file for --out"));

@@ -16,8 +16,6 @@ use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
 use runtime::observe::log::with_causes;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tower_service::Service;
@@ -98,9 +96,9 @@ fn authorities(options: &Options) -> Result<RootCertStore, String> {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
     for (name, pem) in &options.authorities {
-        let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok);
+        let certificates = runtime::pem::certificates(pem).map_err(|why| format!("{name}: {why}"))?;
         if roots.add_parsable_certificates(certificates).0 == 0 {
-            return Err(format!("{name} holds no certificate in PEM format"));
+            return Err(format!("{name} holds no valid certificate"));
         }
     }
     Ok(roots)

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use platform::{Disk, Mode};
+use platform::Disk;
 use serde_json::Value;
 
 /// Enough for a bundle of all public CAs.
-const FILE_BYTES_MAX: usize = 4 << 20;
+const FILE_BYTES_MAX: u64 = 4 << 20;
 /// What precedes an assignment in sh, cmd and PowerShell.
 const KEYWORDS: [&str; 4] = ["EXPORT ", "DECLARE -X ", "SET ", "$ENV:"];
 /// The fields in the JSON output of the AWS and Azure CLIs.
@@ -30,12 +30,8 @@ pub(super) const COMMON: [&str; 5] = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", 
 pub(super) type Variables = BTreeMap<String, String>;
 
 pub(super) fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<String> {
-    let file = disk.open(path, Mode::Read)?;
-    let length = usize::try_from(file.len()?).ok().filter(|length| *length <= FILE_BYTES_MAX);
-    let mut bytes = vec![0; length.ok_or_else(|| io::Error::other("it is larger than 4 MiB"))?];
-    file.read_at(&mut bytes, 0)?;
     // A comment may be in a legacy encoding.
-    Ok(runtime::text::decode(&bytes).unwrap_or_else(|| String::from_utf8_lossy(&bytes).into_owned()))
+    Ok(runtime::text::read(disk, path, FILE_BYTES_MAX)?.lossy())
 }
 
 /// The lines that are neither blank nor comments, with their numbers.

@@ -104,7 +104,7 @@ fn an_option_that_cannot_work_is_named_without_its_value() {
         ("AWS_PROFILE=none", "\"none\" is not in"),
         ("AWS_PROFILE=sso\nAWS_CONFIG_FILE=~/aws", "export-credentials"),
         ("AWS_CA_BUNDLE=/nonexistent", "cannot read AWS_CA_BUNDLE"),
-        ("AWS_PROXY_CA_CERTIFICATE=-----BEGIN", "holds no certificate"),
+        ("AWS_PROXY_CA_CERTIFICATE=-----BEGIN", "its PEM is damaged"),
         ("AWS_CONNECT_TIMEOUT=soon", "AWS_CONNECT_TIMEOUT must be a duration"),
         ("https_proxy=socks5://u:hunter2@p.example", "HTTPS_PROXY must be a URL"),
     ] {

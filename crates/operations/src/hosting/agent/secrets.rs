@@ -17,7 +17,7 @@ pub(super) fn read(directory: Option<&Path>, file: &str) -> io::Result<String> {
     if !path.metadata().is_ok_and(|it| it.is_file() && it.len() <= BYTES_MAX) {
         return Err(io::Error::other("it is not a regular file of at most 64 KiB"));
     }
-    let text = String::from_utf8(fs::read(path)?).ok().filter(|text| !text.contains('\0'));
+    let text = runtime::text::decode(&fs::read(path)?).exact().ok().filter(|text| !text.contains('\0'));
     let text =
         text.ok_or_else(|| io::Error::other("it is not UTF-8 text; encode it, for example in Base64"))?;
     Ok(text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(&text).to_owned())

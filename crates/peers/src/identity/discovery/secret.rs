@@ -7,9 +7,10 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use platform::{Disk, Mode};
+use platform::Disk;
 use runtime::config::Bootstrap;
 use runtime::observe::codes;
+use runtime::text;
 use rustls::ConnectionCommon;
 
 use crate::Refusal;
@@ -32,15 +33,14 @@ impl SecretFile {
 
     pub(super) fn read(&self) -> Result<Secret, Refusal> {
         let read = || -> io::Result<Secret> {
-            let file = self.disk.open(&self.path, Mode::Read)?;
-            let mut bytes = vec![0_u8; usize::try_from(file.len()?.min(FILE_BYTES_MAX)).unwrap_or(0)];
-            file.read_at(&mut bytes, 0)?;
-            if bytes.trim_ascii().len() < SECRET_BYTES_MIN {
+            let text = text::read(&*self.disk, &self.path, FILE_BYTES_MAX)?.exact()?;
+            let bytes = text.as_bytes().trim_ascii();
+            if bytes.len() < SECRET_BYTES_MIN {
                 return Err(io::Error::other(format!(
                     "the secret must have at least {SECRET_BYTES_MIN} characters"
                 )));
             }
-            Ok(Secret(blake3::derive_key("outlast bootstrap secret 1", bytes.trim_ascii())))
+            Ok(Secret(blake3::derive_key("outlast bootstrap secret 1", bytes)))
         };
         read().map_err(|why| {
             Refusal::new(

@@ -54,7 +54,7 @@ super::codes! { START_CODES
         "Check that the address belongs to this machine and that the node's user may bind the port. Ports below 1024 are privileged."
     }
     Error TLS_UNUSABLE "OL-1016" "TLS certificate or key is invalid" {
-        "The file in `tls.certificate`, `tls.key` or `tls.client_ca` is unreadable or not PEM, or the key does not match the certificate. The message names the file and the cause."
+        "The file in `tls.certificate`, `tls.key` or `tls.client_ca` is unreadable or not PEM, or the key has a passphrase, is of an unsupported kind or does not match the certificate. The message names the file and the cause."
         "The node did not start."
         "Correct the file or the setting. `outlast cluster certificate` issues a matching certificate and key."
     }
