@@ -122,9 +122,9 @@ impl Failed {
         self.not_happened(done)
     }
 
-    /// Records that a batch of `all` items failed at `id`, after `done` had succeeded.
-    pub fn after(self, done: usize, all: usize, id: &str) -> Self {
-        let (of_it, left) = (&self.not_happened, all - done - 1);
+    /// Records that a batch of `all` items stopped at `id`, after `done` had succeeded and with `left` to go.
+    pub fn after(self, done: usize, left: usize, all: usize, id: &str) -> Self {
+        let of_it = &self.not_happened;
         let message = format!("{done} of {all} succeeded; for {id:?}, {of_it}; {left} not attempted");
         self.after_change(message)
     }
@@ -185,7 +185,8 @@ impl Failed {
     /// Prints the error on standard error and returns the exit code.
     pub fn report(&self) -> ExitCode {
         // There is nowhere to report that standard error is closed.
-        let _ = std::io::stderr().lock().write_all(self.text().as_bytes());
+        let _ =
+            std::io::stderr().lock().write_all(crate::output::cell::escape_marks(&self.text()).as_bytes());
         self.exit.into()
     }
 
@@ -217,7 +218,7 @@ mod tests {
 
     #[test]
     fn partly_applied_command_does_not_exit_as_safe_to_retry() {
-        let second = |exit| Failed::new(exit, &codes::UNAVAILABLE, "no").after(1, 3, "b").exit();
+        let second = |exit| Failed::new(exit, &codes::UNAVAILABLE, "no").after(1, 1, 3, "b").exit();
         assert_eq!(second(Exit::Unavailable), Exit::OutcomeUnknown);
         assert_eq!(second(Exit::NotFound), Exit::NotFound);
     }

@@ -98,9 +98,9 @@ pub(crate) struct List {
     /// Include entity state
     #[arg(long)]
     values: bool,
-    /// Maximum number of entities
-    #[arg(long, default_value_t = 100, value_parser = at_least_one())]
-    limit: usize,
+    /// Maximum number of entities [default: 100; all with -o ids or -o jsonl]
+    #[arg(long, value_parser = at_least_one())]
+    limit: Option<usize>,
     /// List all matches
     #[arg(long, conflicts_with = "limit")]
     all: bool,
@@ -194,14 +194,14 @@ impl Entity {
             }
             Self::Signals { id } => signals(&id, global).await,
             Self::Stop { ids, consent } => {
-                let ids = batch::ids(ids)?;
+                let ids = batch::entity_ids(ids)?;
                 consent.check(&format!("stop {}, cancelling all scheduled signals", ids.join(", ")))?;
                 let stop = async |id: &str| api::stop_entity(hub, id).or_queue(false);
                 batch::each(&ids, stop, "entities", CHANGED, global).await
             }
             Self::Resume { ids } => {
                 let resume = async |id: &str| api::resume_entity(hub, id).or_queue(false);
-                batch::each(&batch::ids(ids)?, resume, "entities", CHANGED, global).await
+                batch::each(&batch::entity_ids(ids)?, resume, "entities", CHANGED, global).await
             }
             Self::Unlock { id, holder, consent } => {
                 consent.check(&format!("unlock {id:?} without notifying {holder:?}"))?;
@@ -210,7 +210,7 @@ impl Entity {
                 batch::each(&[id], unlock, "entities", CHANGED, global).await
             }
             Self::Delete { ids, consent } => {
-                let ids = batch::ids(ids)?;
+                let ids = batch::entity_ids(ids)?;
                 consent.check(&format!("delete the state of {}", ids.join(", ")))?;
                 let delete = async |id: &str| api::delete_entity(hub, id).or_queue(false);
                 batch::each(&ids, delete, "entities", DELETED, global).await
@@ -255,7 +255,7 @@ impl List {
             local
                 .apply(api::list_entities(&global.hub, &api::EntityQuery { limit, cursor, ..filter.clone() }))
         };
-        let list = pages::read(if all { usize::MAX } else { limit }, request, global).await?;
+        let list = pages::read(pages::limit(limit, all, global), request, global).await?;
         output::show_rows(&list, &if locked { LOCKS.to_vec() } else { columns(values) }, global)
     }
 }

@@ -6,6 +6,7 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::pages;
 use crate::args::Global;
 use crate::client::Client;
 use crate::failed::{Exit, Failed};
@@ -14,14 +15,14 @@ use crate::output::{self, Column, cell, column, id_column, wide};
 /// Subcommands of `outlast events`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Events {
-    /// List one page of the task hub's lifecycle events
+    /// List the task hub's lifecycle events
     List {
         /// Continue from the `next` cursor of an earlier page
         #[arg(long)]
         after: Option<String>,
-        /// Maximum number of events
-        #[arg(long, default_value_t = 100)]
-        limit: usize,
+        /// Maximum number of events [default: 100; all with -o ids or -o jsonl]
+        #[arg(long)]
+        limit: Option<usize>,
     },
     /// List subscriptions and their delivery progress
     Subscriptions,
@@ -33,9 +34,9 @@ pub(crate) enum Events {
         /// Continue from the `next` cursor of an earlier page
         #[arg(long)]
         cursor: Option<String>,
-        /// Maximum number of events
-        #[arg(long, default_value_t = 100)]
-        limit: usize,
+        /// Maximum number of events [default: 100; all with -o ids or -o jsonl]
+        #[arg(long)]
+        limit: Option<usize>,
     },
     /// Resend dead letters
     Resend {
@@ -105,30 +106,37 @@ impl Events {
         let client = Client::of(global);
         let hub = &global.hub;
         match self {
-            Self::List { after, limit } => {
-                let list = client
-                    .send(api::list_events(hub, &api::EventQuery { after, limit: Some(limit) }))
-                    .await?;
+            Self::List { mut after, limit } => loop {
+                let list = client.send(api::list_events(hub, &api::EventQuery { after, limit })).await?;
                 let events: Vec<CloudEvent> = list.events.iter().map(CloudEvent::of).collect();
                 output::show_list(&list, "events", &events, EVENTS, global)?;
                 // The feed has a cursor even at its end.
-                if events.len() == limit {
+                if events.len() < limit.unwrap_or(pages::LIMIT_DEFAULT) {
+                    break;
+                }
+                if !pages::lists_all(limit, global) {
                     global.hint(&format!(
                         "there may be more; continue with --after '{}'",
                         cell::plain(&list.next)
                     ));
+                    break;
                 }
-            }
+                after = Some(list.value.next);
+            },
             Self::Subscriptions => {
                 let list = client.send(api::list_subscriptions(hub)).await?;
                 output::show_list(&list, "subscriptions", &list.subscriptions, SUBSCRIPTIONS, global)?;
             }
-            Self::DeadLetters { subscription, cursor, limit } => {
-                let query = api::DeadLetterQuery { subscription, cursor, limit: Some(limit) };
+            Self::DeadLetters { subscription, mut cursor, limit } => loop {
+                let query = api::DeadLetterQuery { subscription: subscription.clone(), cursor, limit };
                 let list = client.send(api::list_dead_letters(hub, &query)).await?;
                 output::show_list(&list, "letters", &list.letters, LETTERS, global)?;
-                super::pages::hint_cursor(list.next.as_deref(), global);
-            }
+                cursor = list.value.next;
+                if cursor.is_none() || !pages::lists_all(limit, global) {
+                    pages::hint_cursor(cursor.as_deref(), global);
+                    break;
+                }
+            },
             Self::Resend { subscription, ids } => {
                 let done = client.send(api::resend_events(hub, &api::Resend { subscription, ids })).await?;
                 output::print_done(&done.json, global)?;

@@ -5,13 +5,25 @@
 use serde::de::DeserializeOwned;
 
 use super::instance::local::hint_age;
-use crate::args::Global;
+use crate::args::{Form, Global};
 use crate::client::Client;
 use crate::failed::Failed;
 use crate::output::Document;
 
 /// The largest page that the server returns.
 const PAGE_MAX: usize = 1000;
+/// The length of a list without `--limit`, on the server too.
+pub(crate) const LIMIT_DEFAULT: usize = 100;
+
+/// Whether a list continues to its end. The formats for pipes cannot show that there is more, so only `--limit` cuts them.
+pub(crate) fn lists_all<T>(limit: Option<T>, global: &Global) -> bool {
+    matches!((limit, global.output), (None, Form::Ids | Form::Jsonl))
+}
+
+/// The most items that `--limit` and `--all` ask for.
+pub(crate) fn limit(limit: Option<usize>, all: bool, global: &Global) -> usize {
+    if all || lists_all(limit, global) { usize::MAX } else { limit.unwrap_or(LIMIT_DEFAULT) }
+}
 
 /// Parses `--limit`.
 pub(crate) fn at_least_one() -> fn(&str) -> Result<usize, &'static str> {

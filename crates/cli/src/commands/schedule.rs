@@ -34,9 +34,9 @@ pub(crate) enum Schedule {
         /// Continue from the `next` cursor of an earlier page
         #[arg(long)]
         cursor: Option<String>,
-        /// Maximum number of schedules
-        #[arg(long, default_value_t = 100)]
-        limit: usize,
+        /// Maximum number of schedules [default: 100; all with -o ids or -o jsonl]
+        #[arg(long)]
+        limit: Option<usize>,
         #[command(flatten)]
         local: Local,
     },
@@ -144,7 +144,7 @@ impl Spec {
         body.catch_up = self.catch_up.unwrap_or(body.catch_up);
         body.overlap = self.overlap.unwrap_or(body.overlap);
         if let Some(text) = &self.input {
-            let input = super::instance::compact(if text.is_empty() { "null" } else { text });
+            let input = serde_json::from_str(if text.is_empty() { "null" } else { text });
             body.input =
                 Some(input.map_err(|error| Failed::usage(format!("invalid JSON in --input: {error}")))?);
         }
@@ -242,14 +242,17 @@ impl Schedule {
             Self::Show { name, local } => local.apply(api::show_schedule(hub, &name)),
             Self::Pause { name, reason } => api::pause_schedule(hub, &name, &api::Reason { reason }),
             Self::Resume { name } => api::resume_schedule(hub, &name),
-            Self::List { cursor, limit, local } => {
-                let page = api::ScheduleQuery { cursor, limit: Some(limit) };
+            Self::List { mut cursor, limit, local } => loop {
+                let page = api::ScheduleQuery { cursor, limit };
                 let list = client.send(local.apply(api::list_schedules(hub, &page))).await?;
                 hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "schedules", &list.schedules, COLUMNS, global)?;
-                super::pages::hint_cursor(list.next.as_deref(), global);
-                return Ok(Exit::Done);
-            }
+                cursor = list.value.next;
+                if cursor.is_none() || !super::pages::lists_all(limit, global) {
+                    super::pages::hint_cursor(cursor.as_deref(), global);
+                    return Ok(Exit::Done);
+                }
+            },
             Self::Trigger { name } => {
                 let started = client.send(api::trigger_schedule(hub, &name)).await?;
                 return output::show(&started, TRIGGERED, global);

@@ -79,10 +79,21 @@ fn age(seconds: i64) -> String {
 }
 
 fn visible(text: &str) -> String {
-    let reorders = |letter: char| matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.chars()
-        .map(|letter| if letter.is_control() || reorders(letter) { '\u{fffd}' } else { letter })
-        .collect()
+    text.replace(char::is_control, "\u{fffd}")
+}
+
+/// Escapes the marks that reorder text on a screen, as JSON would. Ids may contain them, so cells keep them.
+pub(crate) fn escape_marks(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                escaped += &format!("\\u{:04x}", u32::from(letter));
+            }
+            _ => escaped.push(letter),
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]

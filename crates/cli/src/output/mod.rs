@@ -7,7 +7,7 @@ mod document;
 mod table;
 pub(crate) mod tolerant;
 
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 
 use serde_json::Value;
 
@@ -147,13 +147,14 @@ pub(crate) fn print_token(token: Option<&str>, json: &Value, global: &Global) ->
 /// Writes a line to standard error, even with `--quiet`.
 pub fn note(text: &str) {
     // A closed standard error is no reason to fail the command.
-    let _ = writeln!(std::io::stderr().lock(), "{text}");
+    let _ = writeln!(std::io::stderr().lock(), "{}", cell::escape_marks(text));
 }
 
-/// Writes to standard output.
+/// Writes to standard output. A pipe or file receives the exact text.
 pub(crate) fn print(text: &str) -> Result<(), Failed> {
     let mut out = std::io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+    let escaped = out.is_terminal().then(|| cell::escape_marks(text));
+    match out.write_all(escaped.as_deref().unwrap_or(text).as_bytes()).and_then(|()| out.flush()) {
         // The reader has all it wants, as with `| head`.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         Err(error) => Err(crate::client::after_changes(Failed::local(format!("standard output: {error}")))),
@@ -222,6 +223,14 @@ mod tests {
     #[test]
     fn list_as_ids_is_one_id_a_line() {
         assert_eq!(list(Form::Ids), "a\nlong one\n");
+    }
+
+    #[test]
+    fn ids_are_exact_and_tables_escape_marks_that_reorder_text() {
+        let list = Document::list("things", vec![instance("a\u{202a}1", "", "null")]);
+        let text = |form| format_list(&list.json, &list, COLUMNS, &format_options(form));
+        assert_eq!(text(Form::Ids), "a\u{202a}1\n");
+        assert_eq!(text(Form::Table), "ID        AGE\na\\u202a1  -\n");
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 
+use super::cell::escape_marks;
 use super::{Column, Document, FormatOptions};
 use crate::args::Form;
 
@@ -14,7 +15,7 @@ pub(super) fn rows<T>(items: &[Document<T>], columns: &[Column<T>], style: &Form
     let mut table = empty();
     table.set_header(columns.iter().map(|column| column.title));
     for item in items {
-        table.add_row(columns.iter().map(|column| (column.cell)(item, style)));
+        table.add_row(columns.iter().map(|column| escape_marks(&(column.cell)(item, style))));
     }
     laid_out(&mut table)
 }
@@ -23,7 +24,7 @@ pub(super) fn rows<T>(items: &[Document<T>], columns: &[Column<T>], style: &Form
 pub(super) fn fields<T>(item: &T, columns: &[Column<T>], style: &FormatOptions) -> String {
     let mut table = empty();
     for column in shown(columns, style) {
-        table.add_row([column.title.to_lowercase(), (column.cell)(item, style)]);
+        table.add_row([column.title.to_lowercase(), escape_marks(&(column.cell)(item, style))]);
     }
     laid_out(&mut table)
 }

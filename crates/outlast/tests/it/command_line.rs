@@ -86,3 +86,49 @@ fn a_cluster_file_declares_the_app_and_limits_of_a_hub() {
     write("app = 'other'");
     assert!(server.outlast(&plan).failed_with(2).contains("outlast lease handover a --app other"));
 }
+
+#[test]
+fn piped_ids_are_complete_and_exact_and_json_passes_unchanged() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    let (file, input) = (scratch.join("steps.json"), r#"{"stop": "app", "export": 1.50, "drop": "db"}"#);
+    std::fs::write(
+        &file,
+        Vec::from_iter(format!("\u{feff}{input}\r\n").encode_utf16().flat_map(u16::to_le_bytes)),
+    )
+    .unwrap();
+    let odd = "order-\u{202a}1";
+    server.run_json(&[
+        "instance",
+        "start",
+        "migrate",
+        "--id",
+        odd,
+        "--input",
+        &format!("@{}", file.display()),
+    ]);
+    assert!(server.get("/api/v1/hubs/default/instances?values=true").contains(input));
+    for number in 0..100 {
+        server.request("POST", &format!("/runtime/webhooks/durabletask/orchestrators/order/ticket-{number}"));
+    }
+    let list =
+        |options: &str| server.outlast(&words(&format!("--quiet instance list {options}"))).succeeded();
+    assert_eq!(["-o jsonl", "-o ids --limit 7"].map(|it| list(it).lines().count()), [101, 7]);
+    let ids = list("-o ids");
+    assert!(ids.lines().any(|it| it == odd), "{ids}");
+
+    let terminate = |lines: &str, code| {
+        let mut program = server.outlast(&words("--quiet instance terminate --yes -"));
+        program.write_line(lines);
+        program.close_stdin();
+        program.failed_with(code)
+    };
+    assert!(terminate(&format!("{odd}\na\tb"), 2).contains("line 2 of the list"));
+    assert_eq!(server.run_json(&["instance", "show", odd])["status"], "pending");
+    let preview =
+        server.outlast(&["instance", "terminate", "--dry-run", "purged", "ticket-0"]).failed_with(4);
+    assert!(preview.contains("this would terminate 1 instance"), "{preview}");
+    let output = terminate(&format!("purged\n  \n{ids}"), 4);
+    assert!(output.contains("101 of 102 succeeded; 1 not found"), "{output}");
+    server.poll_json(&words("instance count --status terminated"), |it| it["count"] == 101);
+}

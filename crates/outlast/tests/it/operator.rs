@@ -56,7 +56,7 @@ fn partly_failed_batch_reports_what_was_done() {
     }
     let output =
         server.outlast(&["instance", "terminate", "first", "none", "last", "-y"]).failed_with(NOT_FOUND);
-    contains(&output, &["first", "1 of 3 succeeded; for \"none\", nothing was changed; 1 not attempted"]);
+    contains(&output, &["first", "last", "not found: \"none\"", "2 of 3 succeeded; 1 not found"]);
     let dry = server.outlast(&["lease", "silence", "default", "5s", "--dry-run"]).succeeded();
     contains(&dry, &["nothing was changed"]);
     server.outlast(&["instance", "list", "--status", ""]).failed_with(USAGE);

@@ -14,6 +14,8 @@ use crate::commands::instance::local::{Local, hint_age};
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column, id_column, wide};
 
+const EVENTS_DEFAULT: u16 = 100;
+
 /// Subcommands of `outlast audit`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Audit {
@@ -22,9 +24,9 @@ pub(crate) enum Audit {
         /// Start after this event number
         #[arg(long, default_value_t = 0, value_name = "NUMBER")]
         after: u64,
-        /// Maximum number of events
-        #[arg(long, default_value_t = 100, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=1_000))]
-        limit: u16,
+        /// Maximum number of events [default: 100; all with -o ids or -o jsonl]
+        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=1_000))]
+        limit: Option<u16>,
         #[command(flatten)]
         local: Local,
     },
@@ -69,15 +71,19 @@ impl Audit {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
         match self {
-            Self::List { after, limit, local } => {
-                let list = client.send(local.apply(page(after, limit))).await?;
+            Self::List { mut after, limit, local } => loop {
+                let list = client.send(local.apply(page(after, limit.unwrap_or(EVENTS_DEFAULT)))).await?;
                 hint_age(list.as_of.as_ref(), global);
                 output::show_list(&list, "deeds", &list.events, COLUMNS, global)?;
-                if let Some(event) = list.events.last().filter(|event| event.number != list.last.number) {
-                    global.hint(&format!("there are more; continue with --after {}", event.number));
+                let Some(event) = list.events.last().filter(|event| event.number != list.last.number) else {
+                    return Ok(Exit::Done);
+                };
+                after = event.number;
+                if !crate::commands::pages::lists_all(limit, global) {
+                    global.hint(&format!("there are more; continue with --after {after}"));
+                    return Ok(Exit::Done);
                 }
-                Ok(Exit::Done)
-            }
+            },
             Self::Verify { checkpoint, local } => {
                 let expected = checkpoint.as_deref().map(parse_checkpoint).transpose()?;
                 let api::AuditCheckpoint { number, hash } = verify(&client, expected, local, global).await?;

@@ -24,10 +24,13 @@ pub(crate) struct Diff {
     /// Compare with this restore point, which may be "latest" [default: the live state]
     #[arg(long, value_name = "TIME")]
     against_at: Option<String>,
-    /// How many instances and how many entities to name, up to 1000 [default: 20]
+    /// How many instances and how many entities to name, up to 1000 [default: 20; all with -o ids]
     #[arg(long, value_name = "COUNT")]
     samples: Option<usize>,
 }
+
+/// The most that the server names.
+const SAMPLES_MAX: usize = 1000;
 
 const COLUMNS: &[Column<api::Difference>] = &[
     column("ID", |it, _| cell::plain(&it.id)),
@@ -63,6 +66,8 @@ fn point(requested: Option<&str>, at: &str) -> String {
 impl Diff {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { name, source, against_hub, against_at, samples } = self;
+        let needs_all = global.output == Form::Ids && samples.is_none();
+        let samples = if needs_all { Some(SAMPLES_MAX) } else { samples };
         let request = api::DiffRequest { source: source.body(), against_hub, against_at, samples };
         let start = api::diff_backup(&name, &request);
         let result = progress::run_task(&Client::of(global).dry_if(true), start, "comparing", global).await?;
@@ -74,9 +79,16 @@ impl Diff {
             .map_or_else(|| "now".to_owned(), |at| point(request.against_at.as_deref(), at));
         let mut text = format!("before  {name} {before}\nafter   {} {after}\n", diff.against_hub);
         let collections = diff.collections.as_ref().map(|found| ("collections", found));
-        for (kind, found) in
-            [("instances", &diff.instances), ("entities", &diff.entities)].into_iter().chain(collections)
-        {
+        let kinds = Vec::from_iter(
+            [("instances", &diff.instances), ("entities", &diff.entities)].into_iter().chain(collections),
+        );
+        let is_cut = |it: &api::Differences| it.removed + it.changed + it.added > it.samples.len() as u64;
+        if let Some((kind, _)) = kinds.iter().find(|(_, found)| needs_all && is_cut(found)) {
+            return Err(Failed::local(format!("more {kind} differ than can be listed")).next(format!(
+                "pass --samples {SAMPLES_MAX} for a part of them, or compare a shorter period"
+            )));
+        }
+        for (kind, found) in kinds {
             let api::Differences { unchanged, added, removed, changed, samples } = found;
             let count = removed + changed + added;
             text += &format!(

@@ -5,7 +5,6 @@ pub(crate) mod queue;
 
 use clap::Args;
 
-use super::instance::compact;
 use super::instance::local::Local;
 use super::pages::{self, Page, at_least_one};
 use crate::args::{Form, Global};
@@ -41,9 +40,9 @@ impl Partition {
 /// Options of the `list` commands.
 #[derive(Debug, Args)]
 pub(crate) struct Listing {
-    /// Maximum number of rows
-    #[arg(long, default_value_t = 100, value_parser = at_least_one())]
-    limit: usize,
+    /// Maximum number of rows [default: 100; all with -o ids or -o jsonl]
+    #[arg(long, value_parser = at_least_one())]
+    limit: Option<usize>,
     /// List all rows
     #[arg(long, conflicts_with = "limit")]
     all: bool,
@@ -58,7 +57,7 @@ impl Listing {
         columns: &[Column<P::Item>],
         global: &Global,
     ) -> Result<Exit, Failed> {
-        let limit = if self.all { usize::MAX } else { self.limit };
+        let limit = pages::limit(self.limit, self.all, global);
         let rows = pages::read(limit, |page| self.local.apply(request(page)), global).await?;
         output::show_rows(&rows, columns, global)
     }
@@ -95,14 +94,25 @@ fn not_empty() -> clap::builder::NonEmptyStringValueParser {
     clap::builder::NonEmptyStringValueParser::new()
 }
 
+/// Removes the whitespace between the tokens of valid JSON, and keeps the order of its members.
+fn compact(json: &str) -> String {
+    let (mut in_string, mut is_escaped) = (false, false);
+    let is_kept = |letter: &char| {
+        in_string ^= *letter == '"' && !is_escaped;
+        is_escaped = *letter == '\\' && !is_escaped;
+        in_string || !letter.is_ascii_whitespace()
+    };
+    json.chars().filter(is_kept).collect()
+}
+
 /// The value as one line of JSON. The control characters that JSON allows in strings are escaped for the terminal.
 fn json_line(item: &api::CollectionItem) -> String {
-    let value = compact(item.value.get()).unwrap_or_else(|_| item.value.clone());
+    let value = api::readable_json(&compact(item.value.get()));
     let escape = |it: char| match it {
         '\u{7f}'..='\u{9f}' => format!("\\u{:04x}", u32::from(it)),
         _ => it.to_string(),
     };
-    value.get().chars().map(escape).collect()
+    value.chars().map(escape).collect()
 }
 
 /// Prints the bare value, or the whole item in the JSON formats.
@@ -124,4 +134,13 @@ async fn write(
     let outcome = if result.changed { done } else { "nothing was changed: the key does not exist" };
     global.hint(&format!("{outcome} in partition {}", result.partition));
     output::print_done(&result.json, global).map(|()| Exit::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_value_is_printed_on_one_line_in_its_own_order() {
+        let json = "{ \"z\": \"a \\\" b\\\\\",\n  \"a\": [1.50, \" \"] }";
+        assert_eq!(super::compact(json), r#"{"z":"a \" b\\","a":[1.50," "]}"#);
+    }
 }

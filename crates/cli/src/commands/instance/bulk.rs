@@ -97,10 +97,17 @@ const PREVIEWED: &[Column<Previewed>] = &[
 
 async fn preview_ids(ids: &[String], request: &BulkRequest, global: &Global) -> Result<Exit, Failed> {
     let (client, mut rows, mut count) = (Client::of(global), Vec::new(), 0);
-    let mut seen = std::collections::BTreeSet::new();
-    for id in ids.iter().filter(|id| seen.insert(*id)) {
+    let mut missing = None;
+    for id in ids {
         let api::Instance { id, status, waiting_for, .. } =
-            client.send(api::show_instance(&global.hub, id)).await?.value;
+            match client.send(api::show_instance(&global.hub, id)).await {
+                Err(failed) if ids.len() > 1 && batch::is_missing(&failed) => {
+                    output::note(&format!("not found: {id:?}"));
+                    missing.get_or_insert(failed);
+                    continue;
+                }
+                shown => shown?.value,
+            };
         let is_blocked =
             waiting_for.is_some_and(|it| matches!(it.kind, api::WaitingKind::Stuck | api::WaitingKind::Held));
         let would_change = request.action.applies_to(status, is_blocked);
@@ -113,7 +120,8 @@ async fn preview_ids(ids: &[String], request: &BulkRequest, global: &Global) -> 
     {
         global.hint("the command would stop at the first instance that has not ended");
     }
-    output::show_rows(&Document::list("instances", rows), PREVIEWED, global)
+    output::show_rows(&Document::list("instances", rows), PREVIEWED, global)?;
+    missing.map_or(Ok(Exit::Done), Err)
 }
 
 fn describe(request: &BulkRequest, count: u64, hub: &str) -> String {

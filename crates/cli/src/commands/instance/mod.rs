@@ -17,8 +17,9 @@ mod start;
 mod steps;
 
 use clap::Subcommand;
-use serde_json::Value;
-use serde_json::value::{RawValue, to_raw_value};
+use engine::limits::VALUE_BYTES_MAX;
+use runtime::observe::codes;
+use serde_json::value::RawValue;
 
 use self::local::Local;
 use crate::args::Global;
@@ -86,12 +87,7 @@ impl Instance {
     }
 }
 
-/// Validates a payload and removes its whitespace. Numbers keep their digits.
-pub(super) fn compact(json: &str) -> serde_json::Result<Box<RawValue>> {
-    to_raw_value(&serde_json::from_str::<Value>(json)?)
-}
-
-/// Reads a JSON argument: inline, from `@FILE`, or from standard input for `-`.
+/// Reads a JSON argument: inline, from `@FILE`, or from standard input for `-`. Its text is sent unchanged.
 pub(super) fn value(argument: &str) -> Result<Box<RawValue>, Failed> {
     let (text, place) = match argument.strip_prefix('@') {
         Some(file) => (crate::args::text_file::read(file.as_ref()), file),
@@ -99,7 +95,12 @@ pub(super) fn value(argument: &str) -> Result<Box<RawValue>, Failed> {
         None => (Ok(argument.to_owned()), "the command line"),
     };
     let text = text.map_err(|error| Failed::usage(format!("{place}: {error}")))?;
-    compact(&text).map_err(|error| {
+    let bytes = text.trim().len();
+    if bytes > VALUE_BYTES_MAX {
+        let happened = format!("the JSON in {place} has {bytes} bytes; the limit is {VALUE_BYTES_MAX}");
+        return Err(Failed::new(Exit::Usage, &codes::PAYLOAD_TOO_LARGE, happened));
+    }
+    serde_json::from_str(&text).map_err(|error| {
         Failed::usage(format!("invalid JSON in {place}: {error}")).next(
             if text.trim_start().starts_with(['{', '[']) {
                 "use double quotes around keys and strings, and no comments or trailing commas"
@@ -115,14 +116,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn payload_numbers_keep_their_digits() {
-        let text = r#"{"amount":10.10,"id":12345678901234567890123}"#;
+    fn a_payload_keeps_its_order_and_its_digits() {
+        let text = r#"{"id":12345678901234567890123, "amount":10.10,"id":"\u00fc"}"#;
         assert_eq!(value(text).unwrap().to_string(), text);
     }
 
     #[test]
     fn invalid_json_is_a_usage_error() {
-        assert_eq!(value("{\"a\": 1}").unwrap().get(), "{\"a\":1}");
+        assert_eq!(value("{\"a\": 1}").unwrap().get(), "{\"a\": 1}");
         assert_eq!(value("hello").unwrap_err().exit(), Exit::Usage);
         assert_eq!(value("@/no/such/file").unwrap_err().exit(), Exit::Usage);
     }

@@ -20,6 +20,8 @@ use crate::output::{self, Column, cell, column, wide};
 const VALUE_LETTERS_MAX: usize = 60;
 /// Characters of an instance's waiting reason in a list.
 const WAITING_LETTERS_MAX: usize = 48;
+/// Events or steps in a history without `--limit`.
+const EVENTS_DEFAULT: usize = 10_000;
 /// How long one request waits before the next is made.
 const WAIT_PIECE: Duration = Duration::from_secs(30);
 /// Delay before retrying an unavailable server.
@@ -107,9 +109,9 @@ pub(crate) struct List {
     /// Include inputs and outputs
     #[arg(long)]
     values: bool,
-    /// Maximum number of instances
-    #[arg(long, default_value_t = 100, value_parser = at_least_one())]
-    limit: usize,
+    /// Maximum number of instances [default: 100; all with -o ids or -o jsonl]
+    #[arg(long, value_parser = at_least_one())]
+    limit: Option<usize>,
     /// List all matches
     #[arg(long, conflicts_with = "limit")]
     all: bool,
@@ -120,7 +122,7 @@ pub(crate) struct List {
 impl List {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let Self { filter, sort, by_cause, values, limit, all, local } = self;
-        let limit = if all { usize::MAX } else { limit };
+        let limit = pages::limit(limit, all, global);
         if by_cause {
             return super::causes::list(filter.into(), limit, local, global).await;
         }
@@ -180,20 +182,25 @@ pub(crate) struct History {
     id: String,
     #[command(flatten)]
     steps: StepOptions,
-    /// Maximum number of events or steps
-    #[arg(long, default_value_t = 10_000, value_parser = at_least_one())]
-    limit: usize,
+    /// Maximum number of events or steps [default: 10000; all with -o ids or -o jsonl]
+    #[arg(long, value_parser = at_least_one())]
+    limit: Option<usize>,
     #[command(flatten)]
     local: Local,
 }
 
 impl History {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let limit = if pages::lists_all(self.limit, global) {
+            usize::MAX
+        } else {
+            self.limit.unwrap_or(EVENTS_DEFAULT)
+        };
         if self.steps.is_given() {
-            return self.steps.show(&self.id, self.limit, self.local, global).await;
+            return self.steps.show(&self.id, limit, self.local, global).await;
         }
         let request = |page| self.local.apply(api::show_history(&global.hub, &self.id, &page));
-        output::show_rows(&pages::read(self.limit, request, global).await?, EVENTS, global)
+        output::show_rows(&pages::read(limit, request, global).await?, EVENTS, global)
     }
 }
 

@@ -15,9 +15,9 @@ use crate::output::{self, Column, Document, cell, column, wide};
 pub(crate) struct Purges {
     /// Only this instance or entity
     id: Option<String>,
-    /// Maximum number of records
-    #[arg(long, default_value_t = 100)]
-    limit: u16,
+    /// Maximum number of records [default: 100; all with -o ids or -o jsonl]
+    #[arg(long)]
+    limit: Option<u16>,
 }
 
 /// Arguments of `outlast instance restore` and `outlast entity restore`.
@@ -77,8 +77,13 @@ const INSTANCE: &[Column<api::InstanceRestore>] = &[
 
 impl Purges {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let query = api::PurgeListQuery { id: self.id, limit: Some(self.limit) };
+        let needs_all = crate::commands::pages::lists_all(self.limit, global);
+        let query = api::PurgeListQuery { id: self.id, limit: self.limit.or(needs_all.then_some(u16::MAX)) };
         let list = Client::of(global).send(api::list_purges(&global.hub, &query)).await?;
+        if needs_all && list.purges.len() == usize::from(u16::MAX) {
+            return Err(Failed::local("more purges are recorded than can be listed")
+                .next("pass --limit for the newest of them"));
+        }
         output::show_list(&list, "purges", &list.purges, PURGES, global)
     }
 }

@@ -126,7 +126,11 @@ pub(super) async fn resume(site: String, dry_run: bool, global: &Global) -> Resu
 
 /// The error for a failure at one hub after `done` others succeeded.
 fn stopped(failed: Failed, hubs: &[String], done: usize, dry_run: bool) -> Failed {
-    if dry_run || done == 0 { failed } else { failed.after(done, hubs.len(), &hubs[done]) }
+    if dry_run || done == 0 {
+        failed
+    } else {
+        failed.after(done, hubs.len() - done - 1, hubs.len(), &hubs[done])
+    }
 }
 
 /// The hub of `--hub`, or else all that are not deleted.

@@ -68,7 +68,7 @@ pub(super) async fn restart(
     for (done, instance) in instances.iter().enumerate() {
         let query = api::RestartServiceQuery { node: only.unwrap_or(&instance.node).to_owned() };
         let sent = client.send(api::restart_service(name, &query)).await;
-        sent.map_err(|why| why.after(done, instances.len(), &instance.node))?;
+        sent.map_err(|why| why.after(done, instances.len() - done - 1, instances.len(), &instance.node))?;
         let progress = format!("{} of {}", done + 1, instances.len());
         global.hint(&format!("restarting the instance on {} ({progress})", instance.node));
         let waited = poll(client, &service, Some(instance), timeout, global).await;
