@@ -237,6 +237,8 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::BACKUP_STORE_UNAVAILABLE, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::BACKUP_URL_INVALID, StatusCode::UNPROCESSABLE_ENTITY),
     (&codes::BACKUP_KEY, StatusCode::CONFLICT),
+    (&codes::BACKUP_UNENCRYPTED, StatusCode::CONFLICT),
+    (&codes::HUBS_LEFT_OUT, StatusCode::CONFLICT),
     (&codes::BACKUP_STORE_DENIED, StatusCode::CONFLICT),
     (&codes::BACKUP_STORE_UNSUPPORTED, StatusCode::CONFLICT),
     (&codes::BACKUP_DAMAGED, StatusCode::CONFLICT),

@@ -68,7 +68,7 @@ pub struct ClusterRestoreRequest {
     /// Backup ID of the source, if several clusters use the location.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// Task hubs to leave out.
+    /// Task hubs to leave out. It must name every hub that had no backup.
     #[serde(default)]
     pub skip: Vec<String>,
     /// Import credentials too. This also requires the security-admin role.

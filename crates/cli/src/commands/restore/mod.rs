@@ -84,7 +84,7 @@ pub(crate) struct RestoreCluster {
     /// Backup id of the lost cluster, if several clusters use the location
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
-    /// Leave out this task hub; repeatable
+    /// Leave out this task hub; repeatable. Required for each hub that had no backup
     #[arg(long, value_name = "HUB")]
     skip: Vec<String>,
     /// Import credentials too, including any that were revoked after the last upload

@@ -25,7 +25,7 @@ pub struct ClusterRequest {
     pub cluster: Option<String>,
     /// The time for all hubs; by default each hub's newest cut.
     pub at: Option<Timestamp>,
-    /// Hubs to leave out, for example because their backup is damaged.
+    /// Hubs to leave out: all that had no backup, and for example those whose backup is damaged.
     pub skip: Vec<String>,
     /// Import credentials too. One that was revoked after the last catalog snapshot becomes valid again.
     pub with_credentials: bool,
@@ -77,6 +77,7 @@ impl BackupService {
             source.snapshot.default_backup = None;
         }
         let (mut planning, mut earlier, mut left_out) = (Vec::new(), Vec::new(), source.left_out.clone());
+        let mut missing = source.unlisted.clone();
         for hub in &source.snapshot.hubs {
             let exists = existing.iter().any(|it| it.name == hub.name && is_restored(it.origin.as_ref()));
             let job = jobs.iter().rfind(|job| {
@@ -84,16 +85,18 @@ impl BackupService {
             });
             if exists || job.is_some() {
                 earlier.extend(job.cloned());
+            } else if hub.url.is_empty() && !hub.origin.as_ref().is_some_and(|it| it.supersedes) {
+                missing.push((hub.name.clone(), "backup was not enabled for it".to_owned()));
             } else if request.skip.contains(&hub.name) {
                 left_out.push((hub.name.clone(), "skipped on request".to_owned()));
-            } else if hub.url.is_empty() && !hub.origin.as_ref().is_some_and(|it| it.supersedes) {
-                left_out.push((hub.name.clone(), "backup was not enabled for it".to_owned()));
             } else {
                 let plan = self.plan_hub(hub, &source, &url, request);
                 planning.push(async move { plan.await.map_err(|error| suggest_skip(&hub.name, &error)) });
             }
         }
         let hubs = try_join_all(planning).await?;
+        require_skipped(&missing, &request.skip)?;
+        left_out.extend(missing);
         let mut warnings = source.warnings.clone();
         for job in &earlier {
             warnings.push(describe_earlier(job, request, hubs.is_empty())?);
@@ -204,6 +207,18 @@ fn describe_earlier(
         return Err(OperationError::RestoreRefused(format!("task hub {text}, or pass --skip {name}")));
     }
     Ok(format!("Task hub {text}."))
+}
+
+/// The catalog does not show whether a hub held data, so only the operator can give it up.
+fn require_skipped(missing: &[(String, String)], skip: &[String]) -> Result<(), OperationError> {
+    let unnamed = Vec::from_iter(missing.iter().filter(|(hub, _)| !skip.contains(hub)));
+    if unnamed.is_empty() {
+        return Ok(());
+    }
+    let hubs = Vec::from_iter(unnamed.iter().map(|(hub, why)| format!("{hub:?} ({why})"))).join(", ");
+    let flags = String::from_iter(unnamed.iter().map(|(hub, _)| format!(" --skip {}", api::shell_word(hub))));
+    let why = format!("cannot restore {hubs}; to restore the others, pass{flags}");
+    Err(OperationError::Coded(&codes::HUBS_LEFT_OUT, why))
 }
 
 fn suggest_skip(hub: &str, error: &OperationError) -> OperationError {

@@ -21,6 +21,8 @@ pub(super) struct SourceCluster {
     pub(super) histories: BTreeMap<String, Histories>,
     /// Its hubs of other times, each with the reason.
     pub(super) left_out: Vec<(String, String)>,
+    /// Hubs of that time that no intact catalog lists, each with the reason.
+    pub(super) unlisted: Vec<(String, String)>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -66,22 +68,29 @@ impl<'a> Owners<'a> {
         owners.filter(|it| *it != own && !self.clusters.contains(it)).collect()
     }
 
-    /// Removes the hubs that such a cluster has deleted. Returns them, and those that only it had.
-    fn leave_out(&self, cluster: &str, snapshot: &mut CatalogSnapshot, url: &str) -> Vec<(String, String)> {
-        let mut left_out = Vec::new();
+    /// Removes the hubs that such a cluster has deleted. Returns them, and then those that only it had.
+    fn leave_out(
+        &self,
+        cluster: &str,
+        snapshot: &mut CatalogSnapshot,
+        url: &str,
+    ) -> [Vec<(String, String)>; 2] {
+        let (mut deleted, mut created) = (Vec::new(), Vec::new());
         for history in &self.histories {
             let (name, head) = (&history.hub, self.head(history).filter(|it| it.cluster == cluster));
-            let what = match head.map(Record::cause) {
-                Some(Cause::Deleted) if history.involves(&snapshot.cluster) => "has deleted it",
+            let (list, what) = match head.map(Record::cause) {
+                Some(Cause::Deleted) if history.involves(&snapshot.cluster) => {
+                    (&mut deleted, "has deleted it")
+                }
                 Some(cause) if !cause.is_end() && snapshot.hubs.iter().all(|it| it.name != *name) => {
-                    "has created it"
+                    (&mut created, "has created it")
                 }
                 Some(_) | None => continue,
             };
             snapshot.hubs.retain(|it| it.name != *name);
-            left_out.push((name.clone(), format!("cluster {cluster} {what}; {}", restore_advice(name, url))));
+            list.push((name.clone(), format!("cluster {cluster} {what}; {}", restore_advice(name, url))));
         }
-        left_out
+        [deleted, created]
     }
 
     /// Whether a cluster owned a hub, and had not been restored as a whole elsewhere. Its deleted hubs do not count once
@@ -198,13 +207,15 @@ impl SourceCluster {
             let newest = bucket.catalog_at(&cluster, None).await?.snapshot.credentials;
             snapshot.credentials.retain(|it| newest.contains(it));
         }
-        let mut left_out = owners.correct(&mut snapshot, url);
+        let (mut left_out, mut unlisted) = (owners.correct(&mut snapshot, url), Vec::new());
         for later in owners.without_catalog(&cluster, own) {
             warnings.push(format!(
                 "Cluster {later} took over, but has no intact catalog snapshot. Its changes to definitions and \
                  credentials are missing."
             ));
-            left_out.extend(owners.leave_out(later, &mut snapshot, url));
+            let [deleted, created] = owners.leave_out(later, &mut snapshot, url);
+            left_out.extend(deleted);
+            unlisted.extend(created);
         }
         // That cluster holds newer data, and this snapshot does not know.
         let taken = snapshot.hubs.iter().filter(|hub| !request.skip.contains(&hub.name)).find_map(|hub| {
@@ -217,7 +228,7 @@ impl SourceCluster {
             return Err(OperationError::Coded(&runtime::observe::codes::HUB_SUPERSEDED, why));
         }
         relocate(&mut snapshot, &bucket.archive_ids().await?, url);
-        Ok(Self { snapshot, histories, left_out, warnings })
+        Ok(Self { snapshot, histories, left_out, unlisted, warnings })
     }
 }
 

@@ -133,8 +133,9 @@ fn a_cluster_restore_uses_the_former_owners_catalog_if_the_last_one_has_none_int
     list().iter().filter(|it| !intact.contains(it)).for_each(|it| std::fs::write(it, "damaged").unwrap());
 
     let third = Server::start(&scratch.join("third"));
-    let plan = run(&third, &format!("{restore} --dry-run")).to_string();
+    assert!(refused(&third, &format!("{restore} --yes"), "OL-6261").contains("hub restore billing"));
+    let plan = run(&third, &format!("{restore} --skip billing --dry-run")).to_string();
     assert!(plan.contains("no intact catalog snapshot") && plan.contains("hub restore billing"), "{plan}");
-    run(&third, &format!("{restore} --yes"));
+    run(&third, &format!("{restore} --skip billing --yes"));
     assert_eq!(instances(&third, "orders"), ["first", "second"]);
 }

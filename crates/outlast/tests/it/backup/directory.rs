@@ -41,6 +41,8 @@ fn an_unmounted_directory_is_an_outage_and_leaves_no_hole() {
         wait_for_problem(&server, &Value::Null);
     }
     assert_eq!(run(&server, "backup list orders")["archives"][0]["gaps"], json!([]));
+    run(&server, &format!("backup enable other --to {}", file_url(&store)));
+    create(&server, "other");
     server.kill();
     assert_eq!(restored(&store), ["first", "outage-1", "outage-2"]);
 }

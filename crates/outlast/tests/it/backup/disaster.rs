@@ -26,7 +26,7 @@ fn survives_the_loss_of_all_data(url: &str, settings: Settings) {
     server.kill();
     std::fs::remove_dir_all(scratch.join("old")).expect("the data directory can be removed");
     let mut server = Server::start_with(&scratch.join("new"), settings);
-    run(&server, &format!("cluster restore --from {url} --yes"));
+    run(&server, &format!("cluster restore --from {url} --skip earlier --yes"));
     run(&server, "hub thaw orders --yes");
     server.kill_and_restart();
     let finished = Orders::finish(&server, "orders", late);
@@ -43,7 +43,10 @@ fn orders_are_restored_from_a_directory() {
 #[test]
 fn orders_are_restored_from_s3() {
     let store = Store::s3();
-    let access = store.credentials().into_iter().chain([("AWS_ENDPOINT", store.endpoint())]);
+    let access = store.credentials().into_iter().chain([
+        ("AWS_ENDPOINT", store.endpoint()),
+        ("OUTLAST_BACKUP__ALLOW_UNENCRYPTED", "true".to_owned()),
+    ]);
     survives_the_loss_of_all_data(&format!("{}/prod/eu", store.url()), settings(access));
 }
 
@@ -81,6 +84,23 @@ fn a_source_that_returns_is_frozen_and_the_next_restore_follows_its_successor() 
     let third = Server::start_with(&scratch.join("third"), FREQUENT);
     run(&third, &restore);
     assert_eq!(instances(&third, "orders"), ["first", "second"]);
+}
+
+#[test]
+fn a_cluster_restore_leaves_out_a_hub_without_a_backup_only_if_it_is_named() {
+    let scratch = Scratch::new();
+    let (server, url) =
+        (Server::start_with(&scratch.join("old"), FREQUENT), file_url(&scratch.join("store")));
+    run(&server, "hub create billing --partitions 1");
+    back_up(&server, 1, &url);
+    server.kill();
+    let new = Server::start(&scratch.join("new"));
+    let restore = format!("cluster restore --from {url} --yes");
+    let output = new.outlast(&words(&restore)).failed_with(1);
+    assert!(output.contains("OL-6261") && output.contains("pass --skip billing"), "{output}");
+    refused(&new, "hub show orders", "OL-2001");
+    run(&new, &format!("{restore} --skip billing"));
+    assert_eq!(instances(&new, "orders"), ["first"]);
 }
 
 #[test]

@@ -10,11 +10,21 @@ use super::store::Fault;
 use super::world::{Rival, RivalKind, World};
 
 const THAW: &str = "POST hubs/orders/thaw?accept_single_copy=true&attest_source_dead=true";
+const HUBS_LEFT_OUT: &str = "OL-6261";
 const SOURCE_MAY_RUN: &str = "OL-6050";
 
 /// Plans a restore of one hub, runs it, and returns that hub's plan.
 fn restore(client: &Client, kind: &str, request: &Value) -> Reply {
-    let task = client.task(&format!("restore-plans/{kind}"), request)?;
+    let path = format!("restore-plans/{kind}");
+    let task = match client.task(&path, request) {
+        // Which copies the catalog of that time lists depends on when it was uploaded.
+        Err(problem) if problem["code"] == HUBS_LEFT_OUT => {
+            let mut request = request.clone();
+            request["skip"] = text(&problem["detail"]).split(" --skip ").skip(1).collect();
+            client.task(&path, &request)
+        }
+        reply => reply,
+    }?;
     let plan = &task["result"]["plan"];
     let hub = items(&plan["hubs"]).first().ok_or_else(|| plan.clone())?;
     let started = client.call("POST restores", &json!({"plan": task["id"]}))?;

@@ -244,7 +244,7 @@ fn restores_from_two_locations_of_a_cluster_that_was_never_upgraded_leave_one_ow
     run(west, &format!("{restore} --as orders --yes"));
     refused(west, "hub thaw orders --yes", &format!("has backed it up to {STORE}-second"));
 
-    run(east, &format!("cluster restore --from {STORE}-second --yes"));
+    run(east, &format!("cluster restore --from {STORE}-second --skip bills --yes"));
     run(east, "hub thaw orders --yes");
     write_and_back_up(east, "orders", "east");
     refused(west, "hub thaw orders --yes --force", "OL-6016");
