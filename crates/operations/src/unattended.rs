@@ -21,7 +21,7 @@ use runtime::tasks::Supervisor;
 
 use crate::admin::convert::time;
 use crate::admin::nodes::check_removal_safe;
-use crate::backup::{ObjectStores, founding, set_backup};
+use crate::backup::{Location, ObjectStores, founding, set_backup};
 
 /// The actor in the audit log.
 const ACTOR: &str = "bootstrap";
@@ -96,6 +96,7 @@ async fn set_default_backup(stores: &ObjectStores, url: &str) -> Result<(), Oper
     if stores.node().catalog().backups().await?.default.is_none() {
         // Only an operator ends encryption.
         stores.check_encryption(&stores.node().layout().await?)?;
+        url.parse::<Location>()?.require_encryption(&stores.node().config().backup)?;
         let keep_days = stores.node().config().bootstrap.backup_keep_days;
         let command = SetBackup { url: url.to_owned(), keep_days, ..SetBackup::default() };
         set_backup(stores, command, ACTOR).await?;

@@ -20,11 +20,15 @@ pub(crate) async fn run(
     platform: &Platform,
     api: &NodeApi,
 ) -> Result<Option<TcpListener>, Error> {
-    if let Some(Err(why)) = config.bootstrap.backup.as_deref().map(str::parse::<Location>) {
-        return Err(Refusal::new(&codes::CONFIG_VALUE, format!("bootstrap.backup: {why}")).into());
-    }
+    let backup = config.bootstrap.backup.as_deref().map(str::parse::<Location>).transpose();
+    let backup =
+        backup.map_err(|why| Refusal::new(&codes::CONFIG_VALUE, format!("bootstrap.backup: {why}")))?;
     let (clock, entropy) = (Arc::clone(&platform.clock), Arc::clone(&platform.entropy));
     let Some(discovery) = Discovery::new(config, &platform.disk, clock, entropy)? else { return Ok(None) };
+    // Otherwise the new cluster would run without its backup.
+    if let Some(Err(why)) = backup.map(|it| it.require_encryption(&config.backup)) {
+        return Err(Refusal::new(why.code(), format!("bootstrap.backup: {why}")).into());
+    }
     let mut failure = None;
     for address in discovery.listen_candidates() {
         match bind(address, "peers.listen").await {

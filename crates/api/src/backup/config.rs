@@ -33,6 +33,9 @@ pub struct BackupSpec {
     /// Retention period, from 1 to 3650. By default the current one, or else 7.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_days: Option<u32>,
+    /// Start a backup in a bucket although the nodes have no encryption key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_unencrypted: bool,
 }
 
 /// Parameters of a backup change or a freeze.

@@ -11,6 +11,7 @@ pub(super) fn exit_of(status: StatusCode, code: &str) -> Exit {
     if [
         codes::CONFIRMATION_MISSING.id,
         codes::APPROVAL_MISSING.id,
+        codes::BACKUP_UNENCRYPTED.id,
         codes::FAULT_UNSAFE.id,
         codes::DRILL_REFUSED.id,
         codes::UPGRADE_AMBIGUOUS.id,

@@ -338,7 +338,11 @@ pub(super) const ACTIONS: &[Action] = &[
         label: "Enable backup",
         effect: "Archives the task hub continuously. Every node must be able to write to the location.",
         is_destructive: false,
-        fields: &[HUB_TARGET, field("to", "Location", Text("s3://, az://, gs:// or file:// URL"))],
+        fields: &[
+            HUB_TARGET,
+            field("to", "Location", Text("s3://, az://, gs:// or file:// URL")),
+            field("allow-unencrypted", "Back up to a bucket even without an encryption key", Flag),
+        ],
         call: enable_backup,
         result: "backups",
         done: "Backup enabled",
@@ -551,7 +555,8 @@ fn signal(hub: &str, form: &Params) -> Result<Call> {
 
 fn enable_backup(hub: &str, form: &Params) -> Result<Call> {
     // An empty location would disable backup.
-    let location = api::BackupSpec { to: form.required("to")?.to_owned(), keep_days: None };
+    let (to, allow_unencrypted) = (form.required("to")?.to_owned(), form.has("allow-unencrypted"));
+    let location = api::BackupSpec { to, keep_days: None, allow_unencrypted };
     Ok(api::set_backup(hub, &api::BackupDryRun::default(), &location).into())
 }
 

@@ -81,6 +81,7 @@ async fn change(
     };
     let command = command(hub.as_deref().unwrap_or_default(), spec, current.as_ref())?;
     check_persisted(&command, find_hub(&layout, &command.hub).is_ok_and(|it| it.volatile))?;
+    check_encrypted(app, &layout, &command.hub, spec).await?;
     let (before, after) = (current.as_ref().and_then(location), location(&command));
     let (url, mut warnings) = (command.url.clone(), Vec::new());
     if dry_run {
@@ -132,6 +133,27 @@ fn check_persisted(command: &SetBackup, is_volatile: bool) -> Result<(), Problem
     Ok(())
 }
 
+/// Refuses plaintext in a bucket that is new to the hub, or to the cluster default if `hub` is empty.
+async fn check_encrypted(app: &App, layout: &Layout, hub: &str, spec: &BackupSpec) -> Result<(), Problem> {
+    if spec.to.is_empty() || spec.allow_unencrypted {
+        return Ok(());
+    }
+    let (location, node) = (spec.to.parse::<Location>()?, app.node()?);
+    let Err(refusal) = location.require_encryption(&node.config().backup) else { return Ok(()) };
+    let default = node.catalog().backups().await?.default.map(|it| it.url);
+    let is_accepted = match find_hub(layout, hub) {
+        // A drill uses a folder of an existing backup.
+        Ok(view) if view.drill != 0 => {
+            let mut in_use = layout.hubs.iter().map(|it| &it.backup.url).chain(&default);
+            in_use.any(|url| location.url().starts_with(&format!("{url}/")))
+        }
+        Ok(view) => view.backup.url == location.url(),
+        // A hub that does not exist yet inherits the default.
+        Err(_) => default.is_some_and(|url| url == location.url()),
+    };
+    if is_accepted { Ok(()) } else { Err(refusal.into()) }
+}
+
 /// The steps for a specification's `backup` keys. They must follow the steps that create hubs.
 pub(crate) async fn plan_specification(
     app: &App,
@@ -144,10 +166,12 @@ pub(crate) async fn plan_specification(
             let is_volatile =
                 hub.volatile == Some(true) || find_hub(layout, name).is_ok_and(|it| it.volatile);
             check_persisted(&command(name, spec, None)?, is_volatile)?;
+            check_encrypted(app, layout, name, spec).await?;
             steps.extend(step(name, spec, find_hub(layout, name).ok().and_then(setting_of).as_ref())?);
         }
     }
     if let Some(spec) = &wanted.backup {
+        check_encrypted(app, layout, "", spec).await?;
         steps.extend(step(
             "",
             spec,
@@ -227,7 +251,11 @@ mod tests {
     fn a_specification_keeps_an_omitted_retention_and_marks_what_loses_restore_points() {
         let current = SetBackup { url: "file:///b".to_owned(), keep_days: 30, ..SetBackup::default() };
         let plan = |to: &str, keep_days| {
-            step("orders", &BackupSpec { to: to.to_owned(), keep_days }, Some(&current))
+            step(
+                "orders",
+                &BackupSpec { to: to.to_owned(), keep_days, ..BackupSpec::default() },
+                Some(&current),
+            )
         };
         let is_dangerous = |to, days| plan(to, days).unwrap().map(|(change, _)| change.danger.is_some());
         assert_eq!(is_dangerous("file:///b", None), None);

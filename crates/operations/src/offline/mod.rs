@@ -20,5 +20,5 @@ mod tests;
 
 pub use apply::{Progress, apply, check};
 pub use inspection::{ReplicaSummary, Report, inspect};
-pub use planner::{Request, plan};
+pub use planner::{Encryption, Request, plan};
 pub use recovery_plan::{DeadNode, GroupOutcome, Plan, Summary};

@@ -44,6 +44,17 @@ pub struct Request {
     pub abandon: Vec<String>,
     /// Thaw recovered partitions without waiting for `replicas_min` voters.
     pub accept_single_copy: bool,
+    /// Decides if the survivors have no record that the cluster encrypts its backups.
+    pub encryption: Option<Encryption>,
+}
+
+/// Whether a recovered cluster encrypts its backups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Encryption {
+    /// Nodes without a key upload no data.
+    Required,
+    /// Nodes without a key upload plaintext, unless the location has a key.
+    Waived,
 }
 
 /// Plans a recovery from the reports of all survivors. Touches neither disk nor network.
@@ -167,10 +178,33 @@ impl Planner<'_> {
         let commands = std::iter::once(event(AdminOp::RecoverCluster, "cluster", &detail))
             .chain(self.request.abandon.iter().map(|hub| event(AdminOp::AbandonHub, hub, "")))
             .chain(jobs.iter().cloned().map(Box::new).map(Command::BeginRecovery));
+        let at = Timestamp::ZERO.plus(self.now);
         for command in commands {
-            catalog.execute(position, Timestamp::ZERO.plus(self.now), audited(BY, command))?;
+            catalog.execute(position, at, audited(BY, command))?;
+        }
+        if self.needs_encryption_record(catalog)? {
+            catalog.execute(position, at, Command::EncryptBackups(true))?;
         }
         Ok(position)
+    }
+
+    /// The dead nodes may have recorded an encryption key that no survivor has learned of.
+    fn needs_encryption_record(&self, catalog: &mut Catalog) -> Result<bool, Refusal> {
+        let (layout, backups) = (catalog.layout()?, catalog.run(|rows| catalog::backup::backups(rows))?);
+        let uploads = backups.default.is_some()
+            || !backups.links.is_empty()
+            || layout.hubs.iter().any(|it| it.backup.is_enabled());
+        let settings = &layout.cluster_settings;
+        match self.request.encryption {
+            _ if settings.encrypts_backups => Ok(false),
+            None if uploads => Err(Refusal::new(
+                &codes::BACKUP_UNENCRYPTED,
+                "the survivors would upload plaintext, and the dead nodes may have had an encryption key; pass a \
+                 --config that sets backup.encryption_key_file, or --allow-unencrypted",
+            )),
+            Some(Encryption::Required) => Ok(settings.cluster_version() >= catalog::backup::ENCRYPTION_SINCE),
+            Some(Encryption::Waived) | None => Ok(false),
+        }
     }
 
     fn finish(&self, mut catalog: Catalog, jobs: &[RecoveryJob], position: LogId) -> Result<Plan, Refusal> {

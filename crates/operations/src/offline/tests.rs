@@ -52,8 +52,12 @@ async fn survivor() -> SimDisk {
 
 fn plan_of(report: Report, abandon: &[&str]) -> Result<Plan, Refusal> {
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-    let request =
-        Request { dead: names(&["node-2", "node-3"]), abandon: names(abandon), accept_single_copy: true };
+    let request = Request {
+        dead: names(&["node-2", "node-3"]),
+        abandon: names(abandon),
+        accept_single_copy: true,
+        encryption: None,
+    };
     plan(&[report], &request, &on(&SimDisk::new(1)))
 }
 

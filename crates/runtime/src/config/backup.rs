@@ -12,6 +12,8 @@ pub struct Backup {
     pub credentials_file: Option<PathBuf>,
     /// `backup.encryption_key_file`
     pub encryption_key_file: Option<PathBuf>,
+    /// `backup.allow_unencrypted`
+    pub allow_unencrypted: bool,
     /// `backup.interval`
     pub interval: Duration,
     /// `backup.request_timeout`
@@ -29,6 +31,7 @@ impl Backup {
         Self {
             credentials_file: read.file("backup.credentials_file"),
             encryption_key_file: read.file("backup.encryption_key_file"),
+            allow_unencrypted: read.flag("backup.allow_unencrypted"),
             interval: read.time("backup.interval"),
             request_timeout: read.time("backup.request_timeout"),
             retained_bytes_max: read.size("backup.retained_bytes_max"),

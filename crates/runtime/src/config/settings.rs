@@ -717,6 +717,12 @@ pub const SETTINGS: &[Setting] = &[
         "File of 256-bit keys in Base64 or hex, one per line, for encrypting backups before upload. The first key encrypts, and all decrypt. The file is reread without a restart.",
     ),
     setting(
+        "backup.allow_unencrypted",
+        Kind::Flag,
+        "false",
+        "Without `backup.encryption_key_file`, accept new backups to buckets and cluster recoveries as if each had `--allow-unencrypted`. A bucket in `bootstrap.backup` needs one of the two settings.",
+    ),
+    setting(
         "backup.interval",
         span(100, HOUR),
         "5s",

@@ -78,6 +78,9 @@ pub(crate) struct Enable {
     /// How far back restore points are kept, in whole days [default: unchanged, or 7d]
     #[arg(long, value_name = "DURATION", value_parser = duration::days)]
     keep: Option<u32>,
+    /// Back up to a bucket although the nodes have no encryption key
+    #[arg(long)]
+    allow_unencrypted: bool,
     /// Validate the arguments without contacting the store or changing anything
     #[arg(long)]
     dry_run: bool,
@@ -85,10 +88,9 @@ pub(crate) struct Enable {
 
 impl Enable {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let change = self
-            .scope
-            .set(&api::BackupSpec { to: self.to, keep_days: self.keep }, self.dry_run, global)
-            .await?;
+        let spec =
+            api::BackupSpec { to: self.to, keep_days: self.keep, allow_unencrypted: self.allow_unencrypted };
+        let change = self.scope.set(&spec, self.dry_run, global).await?;
         change.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
         if !change.inherited_by.is_empty() {
             global.hint(&format!(

@@ -64,6 +64,9 @@ pub(crate) struct MakePlan {
     /// Give up a task hub that cannot be recovered: remove it, and quarantine what is left of it. Repeatable
     #[arg(long, value_name = "HUB")]
     abandon: Vec<String>,
+    /// Let nodes without an encryption key continue the backups in plaintext
+    #[arg(long)]
+    allow_unencrypted: bool,
     /// Plan file to write. It contains the catalog's secrets [default: only show the plan]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -107,12 +110,22 @@ impl MakePlan {
         let reports = remote
             .chain(self.data.iter().map(|data| inspect(data, global)))
             .collect::<Result<Vec<_>, _>>()?;
-        let request =
-            Request { dead: self.dead, abandon: self.abandon, accept_single_copy: self.accept_single_copy };
+        let backup = config::load(config::loader(Profile::Serve, self.config.as_deref())?)?.config.backup;
+        let encryption = if backup.encryption_key_file.is_some() && !self.allow_unencrypted {
+            Some(offline::Encryption::Required)
+        } else {
+            (self.allow_unencrypted || backup.allow_unencrypted).then_some(offline::Encryption::Waived)
+        };
+        let request = Request {
+            dead: self.dead,
+            abandon: self.abandon,
+            accept_single_copy: self.accept_single_copy,
+            encryption,
+        };
         let mut plan =
             offline::plan(&reports, &request, &Platform::real()).map_err(|it| refused(None, &it))?;
         if check_dead(&plan, self.config.as_deref(), global)? != Exit::Done
-            || compare_with_stores(&mut plan, self.config.as_deref(), global)? != Exit::Done
+            || compare_with_stores(&mut plan, &backup, global)? != Exit::Done
         {
             return Ok(Exit::Interrupted);
         }
@@ -161,19 +174,21 @@ fn check_dead(plan: &Plan, config: Option<&Path>, global: &Global) -> Result<Exi
     })
 }
 
-fn compare_with_stores(plan: &mut Plan, config: Option<&Path>, global: &Global) -> Result<Exit, Failed> {
-    let settings = config::load(config::loader(Profile::Serve, config)?)?.config.backup;
+fn compare_with_stores(
+    plan: &mut Plan,
+    settings: &runtime::config::Backup,
+    global: &Global,
+) -> Result<Exit, Failed> {
     global.hint("comparing with the backup stores");
     ask(async {
-        plan.compare_with_stores(&settings, &*Platform::real().disk)
-            .await
-            .map_err(|it| refused(None, &it))?;
+        plan.compare_with_stores(settings, &*Platform::real().disk).await.map_err(|it| refused(None, &it))?;
         Ok(Exit::Done)
     })
 }
 
 fn refused(place: Option<&Path>, refusal: &Refusal) -> Failed {
     let unsafe_to_run = [
+        &codes::BACKUP_UNENCRYPTED,
         &codes::CLUSTER_HAS_QUORUM,
         &codes::DEAD_NODE_RUNNING,
         &codes::NODES_UNACCOUNTED,

@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use object_store::path::Path;
 use procedures::OperationError;
+use runtime::config;
+use runtime::observe::codes;
 use url::Url;
 
 const URL_BYTES_MAX: usize = 1_024;
@@ -35,6 +37,15 @@ impl Location {
     /// The normalised URL.
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Refuses to start a backup in a bucket, unless the node's settings encrypt it or allow plaintext.
+    pub fn require_encryption(&self, config: &config::Backup) -> Result<(), OperationError> {
+        if self.directory().is_some() || config.encryption_key_file.is_some() || config.allow_unencrypted {
+            return Ok(());
+        }
+        let why = format!("{} would hold payloads and service variables in plaintext", self.url);
+        Err(OperationError::Coded(&codes::BACKUP_UNENCRYPTED, why))
     }
 
     /// The directory of a `file://` URL.

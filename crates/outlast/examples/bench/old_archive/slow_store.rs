@@ -48,6 +48,7 @@ impl SlowStore {
         let endpoint = self.endpoint.as_str();
         [
             ("AWS_ENDPOINT", endpoint),
+            ("OUTLAST_BACKUP__ALLOW_UNENCRYPTED", "true"),
             ("AWS_ACCESS_KEY_ID", "bench"),
             ("AWS_SECRET_ACCESS_KEY", "bench"),
             ("NO_PROXY", "127.0.0.1"),

@@ -166,3 +166,27 @@ fn an_archive_is_encrypted_and_rotated_and_only_its_key_restores_it() {
     run(&other, &format!("cluster restore --from {url} --yes"));
     assert_eq!(instances(&other, "orders"), ["first", SECRET, "second"]);
 }
+
+#[test]
+fn a_backup_starts_in_a_bucket_only_with_a_key_or_a_waiver() {
+    let (bucket, scratch) = (Bucket::start(), Scratch::new());
+    let server = start_on(&bucket, &scratch, "node", &[("OUTLAST_BACKUP__ALLOW_UNENCRYPTED", "false")]);
+    run(&server, "hub create orders --partitions 1");
+    let file = scratch.join("cluster.toml");
+    let apply = |backup: &str| {
+        replace_file(&file, &format!("hubs.orders.backup = {{ {backup} }}"));
+        format!("cluster apply {}", file.display())
+    };
+    for scope in ["orders", "orders --dry-run", "--default"] {
+        refused(&server, &format!("backup enable {scope} --to s3://bucket"), "OL-6260");
+    }
+    refused(&server, &apply("to = 's3://bucket'"), "OL-6260");
+    run(&server, &apply("to = 's3://bucket', allow_unencrypted = true"));
+    refused(&server, "backup create orders", "OL-6010");
+
+    run(&server, "backup enable orders --to s3://bucket --allow-unencrypted");
+    run(&server, "backup enable orders --to s3://bucket --keep 30d");
+    run(&server, &apply("to = 's3://bucket'"));
+    create(&server, "orders");
+    refused(&server, "backup enable orders --to s3://other", "OL-6260");
+}

@@ -132,6 +132,7 @@ fn start_on(bucket: &Bucket, scratch: &Scratch, name: &str, more: Settings) -> S
     let endpoint = format!("http://{}", bucket.address);
     let access = [
         ("AWS_ENDPOINT", &*endpoint),
+        ("OUTLAST_BACKUP__ALLOW_UNENCRYPTED", "true"),
         ("AWS_ACCESS_KEY_ID", "test"),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_REGION", "us-east-1"),

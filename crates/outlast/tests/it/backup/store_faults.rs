@@ -53,7 +53,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
         let access =
             format!("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=hunter2\nAWS_ENDPOINT=http://{address}");
         std::fs::write(&credentials, access).unwrap();
-        let output = refused(&server, "backup enable orders --to s3://bucket", code);
+        let output = refused(&server, "backup enable orders --to s3://bucket --allow-unencrypted", code);
         assert!(output.contains(cause) && !output.contains("hunter2"), "{output}");
     }
     refused(
@@ -68,7 +68,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
             format!("{name}={account}\n{key_name}={key}\nAZURE_STORAGE_ENDPOINT={}", azure.endpoint());
         std::fs::write(&credentials, access).unwrap();
     };
-    let enable = format!("backup enable orders --to {}", azure.url());
+    let enable = format!("backup enable orders --to {} --allow-unencrypted", azure.url());
     use_key("d3Jvbmc=");
     refused(&server, &enable, "OL-6004");
     refused(&server, "backup create orders", "OL-6010");
@@ -155,7 +155,7 @@ fn a_locked_bucket_works_through_a_proxy_with_a_private_ca_and_without_deletes()
         replace_file(&credentials, &text);
     };
     run(&server, "hub create orders --partitions 1");
-    let enable = "backup enable orders --to s3://locked/prod";
+    let enable = "backup enable orders --to s3://locked/prod --allow-unencrypted";
     for (change, code, cause) in [
         ("AWS_CA_BUNDLE=", "OL-6003", "name the store's CA"),
         (format!("HTTPS_PROXY={plain}").as_str(), "OL-6003", "proxy authorization required"),

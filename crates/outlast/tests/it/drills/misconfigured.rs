@@ -130,6 +130,7 @@ fn a_distant_store_fails_the_restore_and_switchover_drills() {
     let access = [
         ("AWS_ENDPOINT", &*format!("http://{address}").leak()),
         ("AWS_ALLOW_HTTP", "true"),
+        ("OUTLAST_BACKUP__ALLOW_UNENCRYPTED", "true"),
         ("AWS_ACCESS_KEY_ID", "test"),
         ("AWS_SECRET_ACCESS_KEY", "test"),
         ("OUTLAST_FAULTS__ENABLED", "true"),

@@ -21,6 +21,7 @@ const SETTINGS: Settings = &[
     ("OUTLAST_STORAGE__STALL_AFTER", "2m"),
     ("OUTLAST_SERVING__LEASE", "6s"),
     ("OUTLAST_SERVING__RENEW", "1s"),
+    ("OUTLAST_BACKUP__ALLOW_UNENCRYPTED", "true"),
     ("AWS_ACCESS_KEY_ID", "model"),
     ("AWS_SECRET_ACCESS_KEY", "secret"),
     // A seed makes thousands of store requests. Signatures and wake-ups across threads are a third of their cost.

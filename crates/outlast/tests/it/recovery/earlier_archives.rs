@@ -14,6 +14,7 @@ const WRITES: usize = 6;
 fn settings(store: &Store) -> Settings {
     let access = [
         ("AWS_ENDPOINT", &*format!("http://{}", store.address).leak()),
+        ("OUTLAST_BACKUP__ALLOW_UNENCRYPTED", "true"),
         ("AWS_ACCESS_KEY_ID", "test"),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_REGION", "us-east-1"),

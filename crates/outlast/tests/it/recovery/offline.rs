@@ -197,7 +197,7 @@ fn stale_catalog_keeps_updates_known_to_a_survivor_on_another_machine() {
     }
     let reports = "--report north.json --report south.json";
     let plan = nodes.json(&format!(
-        "cluster recover plan {reports} --dead west,east --accept-single-copy --out plan.json"
+        "cluster recover plan {reports} --dead west,east --accept-single-copy --allow-unencrypted --out plan.json"
     ));
     assert!(plan["merged"].as_array().unwrap().contains(&json!("task hub \"late\"")), "{plan}");
     assert_eq!(plan["replaces_ca"], false);
@@ -248,7 +248,7 @@ fn a_lagging_survivor_is_offered_newer_backups_and_is_not_blocked_by_a_damaged_o
     }
 
     let plan =
-        nodes.json("cluster recover plan --data north --dead west,east --accept-single-copy --out plan.json");
+        nodes.json("cluster recover plan --data north --dead west,east --accept-single-copy --allow-unencrypted --out plan.json");
     nodes.json("cluster recover apply --data north --plan plan.json --yes");
     nodes.serve("north", "");
     let north = &nodes.running["north"];
@@ -290,7 +290,7 @@ fn miss_a_move() -> (Nodes, [String; 2]) {
 /// Returns the plan.
 fn recover_north(nodes: &mut Nodes) -> Value {
     let plan =
-        nodes.json("cluster recover plan --data north --dead west,east --accept-single-copy --out plan.json");
+        nodes.json("cluster recover plan --data north --dead west,east --accept-single-copy --allow-unencrypted --out plan.json");
     nodes.json("cluster recover apply --data north --plan plan.json --yes");
     nodes.serve("north", "");
     plan
@@ -466,4 +466,25 @@ fn a_witness_alone_is_refused() {
     nodes.running["third"].poll_json(&["status"], |status| status["ready"] == true);
     nodes.kill(&["west", "third"]);
     nodes.refuses("plan --data third --dead west", "only a witness survives");
+}
+
+#[test]
+fn a_survivor_that_may_have_missed_the_encryption_key_uploads_no_plaintext() {
+    let mut nodes = Nodes::found("west", &["east", "north"]);
+    nodes.create_orders();
+    run(
+        &nodes.running["west"],
+        &format!("backup enable orders --to {}", file_url(&nodes.scratch.join("store"))),
+    );
+    nodes.await_cached("north", "file:");
+    nodes.kill(&["north", "west", "east"]);
+    let plan = "plan --data north --dead west,east --accept-single-copy --out plan.json";
+    nodes.refuses(plan, "OL-6260");
+
+    std::fs::write(nodes.scratch.join("keys"), "a".repeat(64)).unwrap();
+    std::fs::write(nodes.scratch.join("keyed.toml"), "backup.encryption_key_file = 'keys'").unwrap();
+    nodes.json(&format!("cluster recover {plan} --config keyed.toml"));
+    nodes.json("cluster recover apply --data north --plan plan.json --yes");
+    nodes.serve("north", "");
+    until_it_is(|| nodes.running["north"].status().to_string(), |it| it.contains("OL-6040"));
 }

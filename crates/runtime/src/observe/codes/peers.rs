@@ -206,7 +206,7 @@ super::codes! { PEER_CODES
     Warning BOOTSTRAP_BACKUP "OL-5063" "default backup cannot be enabled" {
         "The catalog leader cannot use the location in `bootstrap.backup`."
         "Task hubs without their own backup location are not backed up. The node retries at least once a minute."
-        "Check the bucket and the nodes' credentials, and confirm with `outlast backup status`."
+        "Check the bucket, the nodes' credentials and their encryption key, and confirm with `outlast backup status`."
     }
     Warning BOOTSTRAP_CREATES "OL-5064" "empty nodes create a new, empty cluster" {
         "A node has created a cluster because every peer was empty, or `bootstrap.create` still permits that."
