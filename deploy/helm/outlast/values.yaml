@@ -9,7 +9,7 @@ image:
   pullSecrets: []
 
 bootstrap:
-  # A Secret whose key `secret` has at least 32 random characters. If empty, one is generated.
+  # A Secret whose key `secret` has at least 32 random characters. If empty, `helm install` generates one.
   existingSecret: ""
   # Create the cluster with a Job, but only once: it leaves the ConfigMap NAME-created, which outlives the release.
   create: true
@@ -18,7 +18,7 @@ bootstrap:
 tls:
   # If false, anything that can reach a pod has full access.
   enabled: true
-  # A kubernetes.io/tls Secret, for example from cert-manager. If empty, a certificate for the Service is generated.
+  # A kubernetes.io/tls Secret, for example from cert-manager. If empty, `helm install` generates a certificate.
   existingSecret: ""
 
 # The Service for clients and workers.
@@ -51,6 +51,9 @@ backup:
   keepDays: 7
   # A Secret with AWS_*, AZURE_* or GOOGLE_* variables. Not needed with workload identity.
   existingSecret: ""
+  # A Secret whose key `keys` holds the encryption keys. A bucket needs it, unless allowUnencrypted is true.
+  encryptionSecret: ""
+  allowUnencrypted: false
 
 tracing:
   endpoint: "" # such as http://collector:4318

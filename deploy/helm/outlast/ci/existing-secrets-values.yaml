@@ -1,6 +1,6 @@
 bootstrap: { existingSecret: my-bootstrap, create: false }
 tls: { existingSecret: my-tls }
-backup: { url: "s3://backups/outlast", existingSecret: my-bucket }
+backup: { url: "s3://backups/outlast", existingSecret: my-bucket, encryptionSecret: my-keys }
 podMonitor: { enabled: true, tokenSecret: my-viewer }
 persistence: { storageClass: ssd }
 maintenance: true

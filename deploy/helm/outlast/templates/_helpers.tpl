@@ -68,3 +68,13 @@ securityContext:
   capabilities:
     drop: [ALL]
 {{- end }}
+
+{{/*
+Stops a render that cannot read the cluster, where each would generate other secrets. It takes the root and the name of
+the value to set. With a cluster, even an empty list of Secrets is an object.
+*/}}
+{{- define "outlast.requireCluster" -}}
+{{- if not (lookup "v1" "Secret" (first .).Release.Namespace "") }}
+{{- fail (printf "set %s: without access to the cluster, as in `helm template`, every render would generate a new one" (last .)) }}
+{{- end }}
+{{- end }}

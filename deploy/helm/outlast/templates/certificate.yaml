@@ -3,6 +3,7 @@ Apple clients reject a server certificate that is valid for more than 825 days. 
 if its names have changed or it is a year old. A certificate whose CA key was not kept stays as it is.
 */}}
 {{- if and .Values.tls.enabled (not .Values.tls.existingSecret) }}
+{{- include "outlast.requireCluster" (list . "tls.existingSecret") }}
 {{- $name := include "outlast.name" . }}
 {{- $hosts := printf "%s,localhost" (include "outlast.hosts" .) }}
 {{- $current := lookup "v1" "Secret" .Release.Namespace (include "outlast.tlsSecret" .) }}

@@ -23,12 +23,22 @@
   {{- $_ := set $settings "bootstrap.backup" .Values.backup.url }}
   {{- $_ := set $settings "bootstrap.backup_keep_days" .Values.backup.keepDays }}
 {{- end }}
+{{- if .Values.backup.encryptionSecret }}
+  {{- $_ := set $settings "backup.encryption_key_file" "/etc/outlast/backup-keys/keys" }}
+{{- end }}
+{{- if .Values.backup.allowUnencrypted }}
+  {{- $_ := set $settings "backup.allow_unencrypted" true }}
+{{- end }}
 {{- if .Values.tracing.endpoint }}
   {{- $_ := set $settings "tracing.endpoint" .Values.tracing.endpoint }}
   {{- $_ := set $settings "tracing.protocol" .Values.tracing.protocol }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}
   {{- $_ := set $settings $key $value }}
+{{- end }}
+{{- $isChosen := or (get $settings "backup.encryption_key_file") (get $settings "backup.allow_unencrypted") }}
+{{- if and (regexMatch "^(s3|az|gs):" .Values.backup.url) (not $isChosen) }}
+  {{- fail "the bucket in backup.url would hold all payloads in plaintext: set backup.encryptionSecret, or backup.allowUnencrypted=true" }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap

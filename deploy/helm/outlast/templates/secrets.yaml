@@ -1,6 +1,7 @@
-{{- /* An upgrade keeps generated values. `helm template` cannot look them up, so GitOps tools need existingSecret. */}}
+{{- /* An upgrade keeps the generated secret. */}}
 {{- $name := include "outlast.name" . }}
 {{- if not .Values.bootstrap.existingSecret }}
+{{- include "outlast.requireCluster" (list . "bootstrap.existingSecret") }}
 {{- $current := lookup "v1" "Secret" .Release.Namespace (printf "%s-bootstrap" $name) }}
 ---
 apiVersion: v1

@@ -152,6 +152,9 @@ spec:
             {{- if .Values.tls.enabled }}
             - { name: tls, mountPath: /etc/outlast/tls, readOnly: true }
             {{- end }}
+            {{- if .Values.backup.encryptionSecret }}
+            - { name: backup-keys, mountPath: /etc/outlast/backup-keys, readOnly: true }
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -167,6 +170,12 @@ spec:
         - name: tls
           secret:
             secretName: {{ include "outlast.tlsSecret" . }}
+            defaultMode: 0440
+        {{- end }}
+        {{- with .Values.backup.encryptionSecret }}
+        - name: backup-keys
+          secret:
+            secretName: {{ quote . }}
             defaultMode: 0440
         {{- end }}
         {{- with .Values.extraVolumes }}

@@ -110,7 +110,7 @@ class Operations:
         self.upgrade("maintenance=true")
         self.run(f"kubectl delete pod {SERVERS} --grace-period 30")
         until("idle pods", lambda: all("sleep" in self.pod(n).container["command"][-1] for n in range(3)))
-        self.outlast("cluster recover plan --data data --dead outlast-1,outlast-2 --out plan.json")
+        self.outlast("cluster recover plan --data data --dead outlast-1,outlast-2 --allow-unencrypted --out plan.json")
         self.outlast("cluster recover apply --data data --plan plan.json --yes")
         self.upgrade("maintenance=false")
         self.run(f"kubectl delete pod {SERVERS}")
@@ -245,6 +245,7 @@ class Operations:
     def apply(self, tag: str, trust_loopback: str = "true") -> None:
         values = f"image.tag={tag},minReadySeconds=1,backup.url={self.backup},bootstrap.existingSecret=peers"
         values += rf",tls.existingSecret=clients,settings.security\.trust_loopback={trust_loopback}"
+        values += ",backup.allowUnencrypted=true" * self.backup.startswith("s3:")
         store = {"ENDPOINT_URL": "https://127.0.0.1:1", "ACCESS_KEY_ID": "id", "SECRET_ACCESS_KEY": "key"}
         for n, (name, value) in enumerate(store.items()):
             values += f",extraEnv[{n}].name=AWS_{name},extraEnv[{n}].value={value}"

@@ -1,8 +1,10 @@
 """The life of a cluster installed from the Helm chart. Usage: deployment.py OUTLAST HELM DIRECTORY ADDRESS..."""
 
+import base64
 import itertools
 import json
 import os
+import secrets
 import signal
 import subprocess
 import sys
@@ -55,14 +57,17 @@ class Deployment:
         traced.export_to(self.collector.url)
         self.backup = f"file://{self.scratch}/backup"
         values = {
+            "bootstrap": {"existingSecret": "peers"},
+            "tls": {"existingSecret": "clients"},
             "backup": {"url": self.backup},
             "tracing": {"endpoint": self.collector.url},
             "extraEnv": [{"name": "OTEL_EXPORTER_OTLP_HEADERS", "value": f"x-api-key={API_KEY}"}],
             "settings": {"storage.segment_bytes": "4MiB", "backup.interval": "1s"},
         }
-        render = [helm, "template", "outlast", str(DEPLOY / "helm/outlast"), "--namespace=shop", "--values=-"]
-        text = subprocess.check_output(render, input=json.dumps(values), text=True)
-        manifests = [it for it in yaml.safe_load_all(text) if it]
+        self.values = values
+        self.render = [helm, "template", "outlast", str(DEPLOY / "helm/outlast"), "--namespace=shop", "--values=-"]
+        text = subprocess.check_output(self.render, input=json.dumps(values), text=True)
+        manifests = [it for it in yaml.safe_load_all(text) if it] + self.create_secrets()
         self.pods = [Pod(manifests, n, self.binary, self.scratch, list(ports)) for n in range(3)]
         job = next(it for it in manifests if it["kind"] == "Job")["spec"]["template"]["spec"]
         self.job = Pod(manifests, 0, self.binary, self.scratch / "job", list(ports), job)
@@ -71,6 +76,35 @@ class Deployment:
         self.job.use_api_server(f"http://127.0.0.1:{api.server_port}", Path(self.pods[0].ca), "token")
         self.secret = (self.pods[0].mounts["bootstrap"] / "secret").read_text()
         self.cluster = self.token = self.instance = ""
+
+    def create_secrets(self) -> list[dict]:
+        issuer = self.scratch / "issuer"
+        issuer.mkdir(parents=True)
+        for command in ("init --address 127.0.0.1:1", "certificate localhost 127.0.0.1 --out ."):
+            subprocess.check_output([self.binary, "cluster", *command.split(), "--data", "data"], cwd=issuer)
+        contents = {
+            # As Windows tools save them.
+            "clients": {
+                "ca.crt": (issuer / "ca.pem").read_bytes(),
+                "tls.crt": (issuer / "server.pem").read_text().encode("utf-8-sig"),
+                "tls.key": (issuer / "server.key").read_text().encode("utf-16"),
+            },
+            "peers": {"secret": secrets.token_hex(24).encode()},
+        }
+        return [
+            {"kind": "Secret", "metadata": {"name": name}, "data": {k: base64.b64encode(v) for k, v in data.items()}}
+            for name, data in contents.items()
+        ]
+
+    def unsafe_values_do_not_render(self) -> None:
+        for change, remedy in (
+            ({"bootstrap": {}}, "set bootstrap.existingSecret"),
+            ({"tls": {}}, "set tls.existingSecret"),
+            ({"backup": {"url": "s3://bucket"}}, "set backup.encryptionSecret"),
+        ):
+            values = json.dumps(self.values | change)
+            done = subprocess.run(self.render, input=values, text=True, capture_output=True, check=False)
+            assert done.returncode and remedy in done.stderr, done.stderr
 
     def compose_settings_are_valid(self) -> None:
         services = yaml.safe_load((DEPLOY / "docker/compose.yaml").read_text())["services"]
@@ -87,7 +121,7 @@ class Deployment:
         self.start_with_wrong_secret(second)
         first.wait_for_log("OL-5061")
         assert not any(pod.identity() for pod in self.pods)
-        (second.mounts["bootstrap"] / "secret").write_text(self.secret + "\n")
+        (second.mounts["bootstrap"] / "secret").write_text(self.secret + "\r\n", encoding="utf-16")
         reason = "OL-5060: every peer is empty, but bootstrap.create is false"
         until("the reason in the status", lambda: reason in first.exec("status").stdout)
         until("the reason in an error", lambda: reason in first.exec("health", "show").stderr)
@@ -264,6 +298,7 @@ def main() -> None:
     try:
         for step in (
             it.compose_settings_are_valid,
+            it.unsafe_values_do_not_render,
             it.no_cluster_forms_until_every_peer_has_the_secret,
             it.a_new_hub_is_backed_up,
             it.one_trace_spans_the_loss_of_the_founder,
