@@ -104,6 +104,11 @@ mod tests {
     }
 
     #[test]
+    fn empty_nodes_create_no_cluster_by_default() {
+        assert!(!Loader::new(Profile::Serve).load().unwrap().config.bootstrap.create);
+    }
+
+    #[test]
     fn ambiguous_or_incomplete_settings_are_rejected() {
         for (peers, secret, why) in [
             ("a", "/s", "not a HOST:PORT"),

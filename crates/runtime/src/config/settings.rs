@@ -271,8 +271,8 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "bootstrap.create",
         Kind::Flag,
-        "true",
-        "Allow creating a cluster when every peer is empty, unless `bootstrap.backup` records that they had one. With `false`, empty nodes wait for `outlast cluster bootstrap`, so that the loss of all volumes cannot go unnoticed.",
+        "false",
+        "Create a cluster without `outlast cluster bootstrap` when every peer is empty, unless `bootstrap.backup` records that they had one. Use it only for disposable clusters: nodes that have all lost their volumes then start over empty.",
     ),
     setting(
         "bootstrap.backup",
