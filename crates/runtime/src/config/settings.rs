@@ -514,8 +514,8 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "work.proxy_grace",
         span(0, HOUR),
-        "0s",
-        "How long a worker behind a gRPC proxy keeps its running activities and entity batches after its stream closes. Such a proxy hides whether the worker is stopping gracefully or was killed, so this also delays a killed worker's work. Direct connections and TCP proxies need no setting.",
+        "30s",
+        "How long a worker behind a gRPC proxy keeps its running activities and entity batches after its stream closes. Such a proxy hides whether the worker is stopping gracefully or was killed, so this also delays a killed worker's work. It does not apply to direct connections and TCP proxies.",
     ),
     setting(
         "work.item_bytes_max",

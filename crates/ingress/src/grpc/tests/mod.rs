@@ -69,7 +69,11 @@ impl Bench {
     }
 
     async fn with(gateway: Arc<peers::gateway::Gateway>, options: Options) -> Self {
-        let config = Loader::new(Profile::Dev)
+        Self::configured(Loader::new(Profile::Dev), gateway, options).await
+    }
+
+    async fn configured(settings: Loader, gateway: Arc<peers::gateway::Gateway>, options: Options) -> Self {
+        let config = settings
             .flag("--data", "node.data_dir", "/data")
             .flag("--partitions", "hubs.partitions", "2")
             .flag("--threads", "runner.threads", "1")

@@ -22,9 +22,14 @@ async fn close_while_running(bench: &Bench, header: &'static str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_stream_keeps_its_activity_unless_a_proxy_hides_the_worker() {
-    for (header, redelivered) in [("x-unrelated", 1), ("x-forwarded-for", 2)] {
-        let bench = Bench::new().await;
+async fn a_closed_stream_keeps_its_activity_unless_it_is_proxied_and_has_no_grace() {
+    let no_grace = || Loader::new(Profile::Dev).flag("test", "work.proxy_grace", "0s");
+    for (header, settings, redelivered) in [
+        ("x-unrelated", no_grace(), 1),
+        ("x-forwarded-for", Loader::new(Profile::Dev), 1),
+        ("x-forwarded-for", no_grace(), 2),
+    ] {
+        let bench = Bench::configured(settings, peers::gateway::Gateway::alone(""), OPTIONS).await;
         let token = close_while_running(&bench, header).await;
         let mut next = bench.worker(everything()).await;
         next.next().await;
