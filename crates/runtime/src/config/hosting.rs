@@ -56,6 +56,11 @@ impl Hosting {
         }
     }
 
+    /// Whether services run as another user than the node. Only `hosting.allow_same_user` waives that.
+    pub fn is_isolated(&self) -> bool {
+        !self.user.is_empty()
+    }
+
     pub(super) fn check(&self, config: &Config, origin: impl Fn(&str) -> Origin) -> Option<Problem> {
         let mut listens =
             config.grpc.listen.iter().chain(&config.grpc.listen_if_free).chain(&config.http.listen);

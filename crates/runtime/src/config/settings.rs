@@ -666,7 +666,7 @@ pub const SETTINGS: &[Setting] = &[
         "hosting.artifact_sources",
         Kind::Texts,
         "",
-        "Directories and URL prefixes from which this node fetches artifacts, such as `s3://releases/shop`. They also apply to redirects. An empty list allows every source, and `none` allows no artifacts.",
+        "Directories and URL prefixes from which this node fetches artifacts, such as `s3://releases/shop`. They also apply to redirects. An empty list allows every URL, but no local path unless services run as the node's own user. `none` allows no artifacts.",
     ),
     setting(
         "hosting.artifact_bytes_max",

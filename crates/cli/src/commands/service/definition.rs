@@ -14,7 +14,7 @@ pub(crate) struct DefinitionArgs {
     /// Environment variable of the previous version to remove; repeatable
     #[arg(long, value_name = "NAME")]
     unset_env: Vec<String>,
-    /// Program or tar archive that each node fetches: a URL, or a path that exists on the nodes
+    /// Program or tar archive that each node fetches: a URL, or a path within the nodes' hosting.artifact_sources
     #[arg(long, value_name = "URL", value_parser = parse_artifact)]
     artifact: Option<String>,
     /// SHA-256 hash that the artifact must have

@@ -53,7 +53,7 @@ pub(super) async fn fetch(stores: &ObjectStores, artifact: &Artifact) -> Result<
     let outcome = tokio::time::timeout(FETCH_TIMEOUT, Box::pin(read(stores, url.clone()))).await;
     let outcome = outcome.unwrap_or_else(|_| Err(format!("not complete after {FETCH_TIMEOUT:?}")));
     let bytes = outcome.map_err(|why| format!("cannot fetch artifact {shown:?}: {why}"))?;
-    let is_isolated = !stores.node().config().hosting.user.is_empty();
+    let is_isolated = stores.node().config().hosting.is_isolated();
     tokio::task::block_in_place(|| check_hash(&bytes, &artifact.sha256, is_isolated))
         .map_err(|why| format!("artifact {shown:?} {why}; it was not installed"))?;
     let unpacked_bytes_max = stores.node().config().hosting.artifact_bytes_max as u64 * 8;
@@ -74,7 +74,11 @@ fn check_hash(bytes: &[u8], expected: &str, is_isolated: bool) -> Result<(), Str
 }
 
 /// Whether `hosting.artifact_sources` allows a URL. A prefix ends at a path segment.
-fn is_allowed(sources: &[String], url: &Url) -> bool {
+fn is_allowed(sources: &[String], url: &Url, is_isolated: bool) -> bool {
+    if sources.is_empty() {
+        // The node can read its keys and data. So can a service that is not isolated, without any artifact.
+        return url.scheme() != "file" || !is_isolated;
+    }
     // A server may resolve these to a path outside the prefix.
     let decoded = url.path().to_ascii_lowercase().replace("%25", "%").replace("%2e", ".");
     let may_escape = ["..%", "..;", "../", "..\\"].iter().any(|it| decoded.contains(it));
@@ -84,7 +88,7 @@ fn is_allowed(sources: &[String], url: &Url) -> bool {
             && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     let parsed = sources.iter().filter_map(|it| Url::from_file_path(it).or_else(|()| Url::parse(it)).ok());
-    sources.is_empty() || (!may_escape && parsed.map(resolve_links).any(covers))
+    !may_escape && parsed.map(resolve_links).any(covers)
 }
 
 /// Replaces the URL of an existing file by that of its real path.
@@ -100,8 +104,9 @@ fn too_large(bytes_max: usize) -> String {
 async fn read(stores: &ObjectStores, url: Url) -> Result<Bytes, String> {
     let settings = &stores.node().config().hosting;
     let (url, bytes_max) = (resolve_links(url), settings.artifact_bytes_max);
-    if !is_allowed(&settings.artifact_sources, &url) {
-        return Err("it is outside this node's hosting.artifact_sources".to_owned());
+    if !is_allowed(&settings.artifact_sources, &url, settings.is_isolated()) {
+        return Err("it is outside this node's hosting.artifact_sources; list its directory or prefix there"
+            .to_owned());
     }
     let bytes = match url.scheme() {
         "file" => {
@@ -154,7 +159,7 @@ async fn download(mut url: Url, settings: &Hosting) -> Result<Bytes, String> {
         url = location
             .and_then(|it| url.join(it.to_str().ok()?).ok())
             .ok_or_else(|| format!("status {}", head.status))?;
-        if !is_allowed(&settings.artifact_sources, &url) {
+        if !is_allowed(&settings.artifact_sources, &url, settings.is_isolated()) {
             let host = url.host_str().unwrap_or_default();
             return Err(format!(
                 "it redirects to a URL on {host} outside this node's hosting.artifact_sources"
@@ -171,7 +176,7 @@ mod tests {
     #[test]
     fn a_source_covers_whole_segments_of_one_origin() {
         let sources = ["https://files.example/shop/", "s3://releases", "none"].map(str::to_owned);
-        let allows = |url: &str| is_allowed(&sources, &parse_url(url).unwrap());
+        let allows = |url: &str| is_allowed(&sources, &parse_url(url).unwrap(), false);
         assert!(allows("https://FILES.example:443/shop/a%2Fb.tgz?sig=1") && allows("s3://releases/a"));
         for path in ["shopping/a", "shop/../a", "shop/%2e%2e/a", "shop/..%2Fa", "shop/a%2f%2E./b"] {
             assert!(!allows(&format!("https://files.example/{path}")), "{path}");
@@ -179,6 +184,16 @@ mod tests {
         for origin in ["http://files.example", "https://files.example:8443", "s3://releases-old", ""] {
             assert!(!allows(&format!("{origin}/shop/a")), "{origin}");
         }
+    }
+
+    #[test]
+    fn a_local_path_must_be_listed_unless_services_can_read_it_themselves() {
+        let allows = |sources: &[String], url: &str| is_allowed(sources, &parse_url(url).unwrap(), true);
+        for path in ["/srv/releases/a.tgz", "file:///srv/releases/a.tgz"] {
+            assert!(!allows(&[], path) && allows(&["/srv/releases".to_owned()], path), "{path}");
+            assert!(is_allowed(&[], &parse_url(path).unwrap(), false), "{path}");
+        }
+        assert!(allows(&[], "https://files.example/a.tgz") && allows(&[], "s3://releases/a.tgz"));
     }
 
     #[test]
