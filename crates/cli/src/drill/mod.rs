@@ -98,8 +98,11 @@ pub(crate) async fn execute(
     if !homes.is_empty() {
         report_sites(&options.cluster, &homes, on_progress).await;
     }
-    if let Some(directory) = &plan.temporary_store {
-        drop(std::fs::remove_dir_all(directory));
+    if let Some(directory) = &plan.temporary_store
+        && let Err(why) = std::fs::remove_dir_all(directory)
+        && why.kind() != std::io::ErrorKind::NotFound
+    {
+        on_progress(&format!("warning: cannot remove {}: {why}; delete it yourself", directory.display()));
     }
     outcome.map_err(|failed| {
         failed

@@ -10,6 +10,7 @@ use engine::time::Timestamp;
 use node::Node;
 use platform::Disk;
 use procedures::OperationError;
+use runtime::observe::codes;
 
 use super::BackupService;
 use super::history::HubHistory;
@@ -68,8 +69,12 @@ pub(super) fn is_scratch(name: &str) -> bool {
 pub(super) fn remove_staged(node: &Node, is_obsolete: impl Fn(&str) -> bool) {
     let disk = &node.platform().disk;
     for path in disk.list(&node.staging_dir()).unwrap_or_default() {
-        if path.file_name().and_then(|name| name.to_str()).is_some_and(&is_obsolete) {
-            drop(disk.remove(&path));
+        if path.file_name().and_then(|name| name.to_str()).is_some_and(&is_obsolete)
+            && let Err(why) = disk.remove(&path)
+            && why.kind() != std::io::ErrorKind::NotFound
+        {
+            let (code, path) = (codes::CLEANUP_FAILED.id, path.display());
+            tracing::warn!(code, %path, %why, "cannot remove a staged file yet");
         }
     }
 }

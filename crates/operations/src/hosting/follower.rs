@@ -34,7 +34,7 @@ impl Job for Follower {
             self.has_read = true;
             node.cache_services(&mut self.cache, &services);
             self.agent.reconcile(&services);
-            log_file::prune(node.config(), &services);
+            log_file::prune(node.config(), &services)?;
             Ok(Next::Idle)
         })
     }

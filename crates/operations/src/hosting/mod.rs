@@ -44,6 +44,7 @@ pub fn without_output(failure: &str) -> &str {
 pub fn spawn(agent: &Arc<Agent>, tasks: &Supervisor) {
     let (node, has_services) = (&agent.node, |layout: &Layout| layout.cluster_settings.services_version > 0);
     tasks.spawn("service calls", agent, |agent, _| async move { calls::serve(&agent).await });
+    tasks.spawn("service cleanup", agent, Agent::keep_cleaning);
     JobSpec::on_every_node("service assignments").when(has_services).spawn(
         node,
         tasks,

@@ -77,7 +77,9 @@ pub(super) async fn prepare(
             Some(artifact) => Some(artifact::fetch(&agent.stores, artifact).await?),
             None => None,
         };
-        workspace.install(version, download, user, agent.node.platform().entropy.next_u64()).await?;
+        let attempt = agent.node.platform().entropy.next_u64();
+        let installed = workspace.install(version, download, user, attempt).await;
+        installed.inspect_err(|_| agent.cleanup_due.notify_one())?;
     }
     let port = choose_port(definition).map_err(|why| format!("cannot find a free port: {why}"))?;
     let ((node, host), configured) = (name_and_host(agent), config.hosting.hostname.as_str());

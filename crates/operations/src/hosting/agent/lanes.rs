@@ -197,6 +197,11 @@ impl Lanes {
         newest.restart(stop)
     }
 
+    /// Whether no version is assigned and no process is left.
+    pub(super) fn is_idle(&self) -> bool {
+        self.both.iter().all(|lane| lane.version().is_none() && lane.status().is_none())
+    }
+
     pub(super) async fn until_stopped(&self) {
         for lane in &self.both {
             drop(lane.status.subscribe().wait_for(Option::is_none).await);

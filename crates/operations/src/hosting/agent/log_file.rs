@@ -13,6 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use engine::catalog::services::Service;
 use runtime::config::Config;
 
+use super::cleanup::{entries, remove_each};
+
 const DIRECTORY: &str = "service-logs";
 const QUEUED_BYTES_MAX: usize = 4 << 20;
 
@@ -115,11 +117,11 @@ fn read_tail(path: &Path, length: usize) -> io::Result<Vec<u8>> {
 }
 
 /// Deletes the logs of purged services, which may hold secrets. `services` must come from the catalog.
-pub(in crate::hosting) fn prune(config: &Config, services: &[Service]) {
-    for entry in fs::read_dir(config.node.data_dir.join(DIRECTORY)).into_iter().flatten().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.split_once(".log").is_some_and(|(name, _)| services.iter().all(|it| it.name != name)) {
-            drop(fs::remove_file(entry.path()));
-        }
-    }
+pub(in crate::hosting) fn prune(config: &Config, services: &[Service]) -> io::Result<()> {
+    let mut logs = entries(&config.node.data_dir.join(DIRECTORY))?;
+    logs.retain(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.split_once(".log").is_some_and(|(name, _)| services.iter().all(|it| it.name != name))
+    });
+    remove_each(&logs, |path| fs::remove_file(path))
 }

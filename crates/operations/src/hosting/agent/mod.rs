@@ -2,6 +2,7 @@
 
 pub(super) mod artifact;
 mod cgroup;
+mod cleanup;
 mod connecting;
 mod environment;
 mod failures;
@@ -28,6 +29,7 @@ use engine::catalog::services::Service;
 use node::Node;
 use node::catalog::credentials::Access;
 use runtime::tasks::DropGuard;
+use tokio::sync::Notify;
 
 use self::connecting::Worker;
 pub use self::environment::{Endpoint, Endpoints};
@@ -53,6 +55,8 @@ pub struct Agent {
     /// By service name. An entry outlives its assignment, so that its output stays readable.
     slots: Mutex<BTreeMap<String, Slot>>,
     work_window: Mutex<workers::Window>,
+    /// A directory may have become unused.
+    cleanup_due: Notify,
     is_shutting_down: AtomicBool,
 }
 
@@ -91,6 +95,7 @@ impl Agent {
             records,
             slots: Mutex::default(),
             work_window: Mutex::default(),
+            cleanup_due: Notify::new(),
             is_shutting_down,
         })
     }
@@ -124,6 +129,7 @@ impl Agent {
                 slot.instance.lanes.assign(service.and_then(|it| it.version_on(me)), spare_memory);
                 service.is_some() || slot.instance.lanes.status().is_some()
             });
+            self.cleanup_due.notify_one();
         }
     }
 

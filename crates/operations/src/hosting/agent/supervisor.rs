@@ -101,7 +101,11 @@ async fn run_lane(agent: &Agent, instance: &Instance, lane: usize) {
                 // The previous version stays installed, so that a rollback needs no download.
                 kept.extend(previous.as_ref());
             }
-            workspace.prune(&kept).await;
+            if let Err(why) = workspace.retire_except(&kept) {
+                let (code, service) = (codes::CLEANUP_FAILED.id, &instance.service);
+                tracing::warn!(code, service, %why, "cannot remove an old version yet");
+            }
+            agent.cleanup_due.notify_one();
         }
         if let Some(version) = &version {
             // A restart keeps the version's record of failures.
@@ -117,6 +121,7 @@ async fn run_lane(agent: &Agent, instance: &Instance, lane: usize) {
             Box::pin(supervisor.keep_running(version, &mut desired)).await;
         } else {
             instance.publish(&agent.node, lane, None);
+            agent.cleanup_due.notify_one();
             let _open = desired.changed().await;
         }
         previous = version;

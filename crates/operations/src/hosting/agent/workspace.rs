@@ -10,22 +10,33 @@ use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, lchown};
 use std::path::{Path, PathBuf};
 
-use engine::catalog::services::ServiceVersion;
+use engine::catalog::services::{ServiceVersion, is_service_name};
 use engine::time::Timestamp;
 use runtime::config::Config;
 
 use super::artifact::Download;
+use super::cleanup::{entries, remove_each};
 
 /// Only directories with this prefix are ever removed.
 const VERSION_PREFIX: &str = "outlast-v";
+/// The extension of a directory that awaits deletion. A half-deleted one must not look installed.
+const RETIRED: &str = "removed";
 
 /// The directory of one service.
 pub(super) struct Workspace(PathBuf);
 
 impl Workspace {
     pub(super) fn of(config: &Config, service: &str) -> Self {
-        let root = config.hosting.directory.clone().unwrap_or_else(|| config.node.data_dir.join("services"));
-        Self(std::path::absolute(&root).unwrap_or(root).join(service))
+        Self(root(config).join(service))
+    }
+
+    /// The workspaces on disk, by service name.
+    pub(super) fn all(config: &Config) -> io::Result<Vec<(String, Self)>> {
+        let named = entries(&root(config))?.into_iter().filter(|it| it.is_dir()).filter_map(|path| {
+            let name = path.file_name()?.to_str().filter(|it| is_service_name(it))?.to_owned();
+            Some((name, Self(path)))
+        });
+        Ok(named.collect())
     }
 
     /// Exists only once the version is completely installed. The time tells apart services that reused a name.
@@ -45,7 +56,7 @@ impl Workspace {
         ))
     }
 
-    /// `attempt` must be unique, because a cancelled installation keeps running.
+    /// `attempt` must be unique, because a cancelled installation keeps running. A failed one is retired.
     pub(super) async fn install(
         &self,
         version: &ServiceVersion,
@@ -59,25 +70,33 @@ impl Workspace {
             let staging = target.with_extension(format!("{attempt:x}.partial"));
             let installed =
                 stage(&staging, download.as_ref(), owner).and_then(|()| fs::rename(&staging, &target));
-            installed.inspect_err(|_| drop(fs::remove_dir_all(&staging)))
+            // If this fails too, the directory is retired with the next version.
+            installed.inspect_err(|_| drop(retire(&staging)))
         };
         let outcome = tokio::task::spawn_blocking(install).await.unwrap_or_else(|error| Err(error.into()));
         outcome.map_err(|why| format!("cannot install into {}: {why}", self.0.display()))
     }
 
-    /// Removes the directories of all other versions. The next call retries any that remain.
-    pub(super) async fn prune(&self, kept: &[&ServiceVersion]) {
-        let (root, kept) = (self.0.clone(), kept.iter().map(|it| self.directory(it)).collect::<Vec<_>>());
-        let prune = move || {
-            for entry in fs::read_dir(root).into_iter().flatten().flatten() {
-                let (path, removed) = (entry.path(), entry.path().with_extension("removed"));
-                if entry.file_name().to_string_lossy().starts_with(VERSION_PREFIX) && !kept.contains(&path) {
-                    // A half-removed directory must not look installed.
-                    drop(fs::rename(path, &removed).and_then(|()| fs::remove_dir_all(&removed)));
-                }
-            }
-        };
-        drop(tokio::task::spawn_blocking(prune).await);
+    fn versions(&self) -> io::Result<Vec<PathBuf>> {
+        let mut all = entries(&self.0)?;
+        all.retain(|path| {
+            path.file_name().is_some_and(|it| it.to_string_lossy().starts_with(VERSION_PREFIX))
+        });
+        Ok(all)
+    }
+
+    /// Marks the directories of all other versions for [`Self::delete_retired`].
+    pub(super) fn retire_except(&self, kept: &[&ServiceVersion]) -> io::Result<()> {
+        let mut unused = self.versions()?;
+        unused.retain(|path| !is_retired(path) && kept.iter().all(|it| self.directory(it) != *path));
+        remove_each(&unused, retire)
+    }
+
+    /// Blocks until the retired directories are deleted.
+    pub(super) fn delete_retired(&self) -> io::Result<()> {
+        let mut retired = self.versions()?;
+        retired.retain(|path| is_retired(path));
+        remove_each(&retired, delete)
     }
 
     /// Copies the CA certificate to where the service can read it. `None` if the node has none.
@@ -89,6 +108,32 @@ impl Workspace {
         copied.map_err(|why| format!("cannot copy the CA certificate {}: {why}", source.display()))?;
         Ok(Some(copy.display().to_string()))
     }
+}
+
+fn root(config: &Config) -> PathBuf {
+    let root = config.hosting.directory.clone().unwrap_or_else(|| config.node.data_dir.join("services"));
+    std::path::absolute(&root).unwrap_or(root)
+}
+
+fn retire(directory: &Path) -> io::Result<()> {
+    fs::rename(directory, directory.with_extension(RETIRED))
+}
+
+fn is_retired(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == RETIRED)
+}
+
+/// Deletes a tree, including read-only directories.
+fn delete(tree: &Path) -> io::Result<()> {
+    // Root needs no permission, and must not change one where the service's user could swap in a link.
+    let mut pending = Vec::from_iter((!rustix::process::geteuid().is_root()).then(|| tree.to_owned()));
+    while let Some(path) = pending.pop() {
+        if path.symlink_metadata()?.is_dir() {
+            fs::set_permissions(&path, Permissions::from_mode(0o700))?;
+            pending.extend(entries(&path)?);
+        }
+    }
+    fs::remove_dir_all(tree)
 }
 
 /// Resolves `hosting.user` to a user and group id. `None` if it is not set.

@@ -1,6 +1,7 @@
 //! Hosted services, with real processes on real nodes.
 
 mod access;
+mod cleanup;
 mod clustered;
 mod limits;
 mod single_node;

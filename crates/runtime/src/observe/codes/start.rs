@@ -143,4 +143,9 @@ super::codes! { START_CODES
         "Requests are not delayed. The node retries, and drops new spans while its queue is full."
         "Check the collector, `tracing.endpoint` and `tracing.protocol`: port 4318 usually takes `http/protobuf`, and 4317 `grpc`. If the queue fills under load, lower `tracing.sample_percent`."
     }
+    Warning CLEANUP_FAILED "OL-1280" "obsolete files cannot be removed" {
+        "The node could not remove a staged file or an old version of a service. The message gives the path and the cause."
+        "The files use disk space until a later cleanup removes them."
+        "Check the owner and permissions of the directory, and that its file system is writable."
+    }
 }
