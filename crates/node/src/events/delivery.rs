@@ -178,6 +178,12 @@ struct Run {
     receiver: Arc<Receiver>,
 }
 
+impl Drop for Run {
+    fn drop(&mut self) {
+        self.report(None);
+    }
+}
+
 impl Run {
     async fn go(self, upto: u64) {
         let retry_for = self.shared.node.config().events.retry_for;
@@ -191,8 +197,6 @@ impl Run {
         let mut webhook_sender = WebhookSender::new(terms, upto);
         let Some(mut growth) = self.hub.feed_growth(self.partition) else { return };
         let (mut asked, mut failure) = (*growth.borrow(), None);
-        let name = format!("webhook {} of {}/{}", self.subscription.name, self.hub.name(), self.partition.0);
-        let task = self.shared.node.tasks().reporter(&name);
         loop {
             // Interleave new events and dead letters, so that neither starves the other.
             if growth.has_changed().unwrap_or(false) {
@@ -214,11 +218,7 @@ impl Run {
                         Ok(Outcome::Refused(_)) if events.len() > 1 => webhook_sender.on_batch_refused(),
                         Ok(outcome) => {
                             failure = self.count(&outcome, &events, failure.as_deref());
-                            if let Some(why) = &failure {
-                                task.failed(why);
-                            } else {
-                                task.succeeded();
-                            }
+                            self.report(failure.as_deref());
                             webhook_sender.on_posted(outcome, self.now());
                         }
                     }
@@ -230,7 +230,7 @@ impl Run {
                 }
                 Step::Rest => {
                     // Undelivered events have become dead letters.
-                    task.succeeded();
+                    self.report(None);
                     if growth.changed().await.is_err() {
                         return;
                     }
@@ -242,6 +242,10 @@ impl Run {
                 webhook_sender.on_unavailable(self.now());
             }
         }
+    }
+
+    fn report(&self, failure: Option<&str>) {
+        self.hub.webhook_failures.set(&self.subscription.name, self.partition, failure);
     }
 
     fn now(&self) -> Duration {

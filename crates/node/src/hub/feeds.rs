@@ -1,15 +1,56 @@
 //! Access to a hub's lifecycle event feeds, for webhook senders and the API.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
 use engine::id::PartitionId;
 use engine::partition::feed::{DeadLetter, FeedStatus, LifecycleEvent};
+use futures_util::future::join_all;
 use partition::messages::Unavailable;
 use partition::query;
 use runtime::webhook::envelope::Origin;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::hub::Hub;
 
+/// Why the last post failed, for each webhook sender on this node that is retrying.
+#[derive(Debug, Default)]
+pub(crate) struct WebhookFailures(Mutex<BTreeMap<(String, PartitionId), String>>);
+
+impl WebhookFailures {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(String, PartitionId), String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records a sender's failure, or its end.
+    pub(crate) fn set(&self, subscription: &str, partition: PartitionId, failure: Option<&str>) {
+        let key = (subscription.to_owned(), partition);
+        match failure {
+            Some(why) => self.lock().insert(key, why.to_owned()),
+            None => self.lock().remove(&key),
+        };
+    }
+
+    /// One failure of each subscription that has any.
+    pub(crate) fn by_subscription(&self) -> BTreeMap<String, String> {
+        self.lock().iter().map(|((subscription, _), why)| (subscription.clone(), why.clone())).collect()
+    }
+}
+
 impl Hub {
+    /// The number of dead letters of each subscription that has any, in the partitions that answer in time.
+    pub(crate) async fn count_dead_letters(&self, within: Duration) -> BTreeMap<String, u64> {
+        let asked = self.partitions_shown().into_iter().map(|it| timeout(within, self.feed(it)));
+        let feeds = join_all(asked).await.into_iter().flatten().flatten();
+        let mut counts = BTreeMap::new();
+        for subscription in feeds.flat_map(|it| it.subscriptions).filter(|it| it.letters > 0) {
+            *counts.entry(subscription.name).or_default() += subscription.letters;
+        }
+        counts
+    }
+
     /// The position and subscriptions of a partition's feed.
     pub async fn feed(&self, partition: PartitionId) -> Result<FeedStatus, Unavailable> {
         self.query(partition, query::Feed).await

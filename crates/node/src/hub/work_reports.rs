@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use engine::catalog::{Lease, LeaseChange, Party};
 use engine::id::{HubId, InstanceId, NodeId};
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use partition::clock::timestamp;
 use partition::dispatch::{AbandonedItem, ItemStatus, NeededKind, Queue, SizeCheck, StandbyGaps, Whose};
 use peers::node_calls::{NodeCall, Service};
@@ -56,6 +56,9 @@ pub struct WorkReport {
     /// Instances and entities whose work item was recently near the size limit.
     #[serde(default)]
     pub large: Vec<String>,
+    /// Why the last post failed, by webhook subscription.
+    #[serde(default)]
+    pub failing_webhooks: BTreeMap<String, String>,
 }
 
 /// A hub's report, with what follows from its lease.
@@ -75,6 +78,8 @@ pub struct HubDiagnosis {
     pub blocked: BlockedWork,
     /// Instances and entities that are near the size limit now.
     pub near_limit: Vec<SizeCheck>,
+    /// The number of dead letters, by webhook subscription.
+    pub dead_letters: BTreeMap<String, u64>,
 }
 
 /// The reports of these hubs, in the same order.
@@ -145,6 +150,7 @@ impl WorkReport {
             abandoned,
             held: dispatch.oldest_held(),
             large: dispatch.recently_large(),
+            failing_webhooks: hub.webhook_failures.by_subscription(),
             gaps: lease.map(|lease| dispatch.standby_gaps(&lease)).unwrap_or_default(),
         }
     }
@@ -167,6 +173,7 @@ impl WorkReport {
         });
         self.held = self.held.take().or(other.held);
         merge_by(&mut self.large, other.large, String::clone, |_, _| ());
+        self.failing_webhooks.extend(other.failing_webhooks);
         for (site, missing) in other.gaps {
             self.gaps.entry(site).or_default().extend(missing);
         }
@@ -230,7 +237,10 @@ impl Node {
                 .filter_map(|id| Some(hub.check_size(&InstanceId::parse(id).ok()?, ANSWER_WAIT)))
                 .collect::<Vec<_>>(),
         );
-        let (failover, _, sizes) = tokio::join!(failover, examples, sizes);
+        let is_subscribed = self.config.events.subscriptions.iter().any(|it| it.hub == hub.name());
+        let letters =
+            OptionFuture::from(is_subscribed.then(|| Box::pin(hub.count_dead_letters(ANSWER_WAIT))));
+        let (failover, _, sizes, letters) = tokio::join!(failover, examples, sizes, letters);
         let near_limit = sizes.into_iter().flatten().filter(SizeCheck::is_near_limit).collect();
         report.gaps = gaps;
         HubDiagnosis {
@@ -241,6 +251,7 @@ impl Node {
             failover,
             blocked,
             near_limit,
+            dead_letters: letters.unwrap_or_default(),
         }
     }
 

@@ -625,6 +625,7 @@ impl Node {
             memory: self.volatile.register(view),
             limits: view.limits.clone().into(),
             trend: tokio::sync::Mutex::default(),
+            webhook_failures: crate::hub::feeds::WebhookFailures::default(),
             filter_budget: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });
         // Register before any partition leads, because peers react to a new leader immediately.

@@ -72,7 +72,23 @@ pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
         .chain(near_limit(diagnosis))
         .chain(unresponsive)
         .chain(super::workers::warnings(diagnosis))
+        .chain(of_webhooks(diagnosis))
         .collect()
+}
+
+fn of_webhooks(HubDiagnosis { name, report, dead_letters, .. }: &HubDiagnosis) -> Vec<Warning> {
+    let failing = report.failing_webhooks.iter().map(|(subscription, why)| {
+        warning(&codes::POST_FAILED, format!("hub {name}: webhook {subscription} is failing: {why:.300}"))
+    });
+    let dead = dead_letters.iter().map(|(subscription, count)| {
+        let noun = if *count == 1 { "dead letter" } else { "dead letters" };
+        let list = format!("outlast events dead-letters {subscription} --hub {name}");
+        warning(
+            &codes::DEAD_LETTERS,
+            format!("hub {name}: webhook {subscription} has {count} {noun}; see `{list}`"),
+        )
+    });
+    failing.chain(dead).collect()
 }
 
 /// Warns about rejected workers.

@@ -97,6 +97,20 @@ async fn until(client: &Client, wanted: impl Fn(&Value) -> bool) {
     tokio::time::timeout(DEADLINE, so).await.expect("the condition holds in time");
 }
 
+/// Waits until the health findings about webhooks have exactly these codes.
+async fn until_findings(client: &Client, expected: &[&str]) {
+    let so = async {
+        loop {
+            let health = client.get("/api/v1/health").await.1.to_string();
+            if ["OL-3024", "OL-3280"].iter().all(|code| health.contains(code) == expected.contains(code)) {
+                return;
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, so).await.expect("the findings appear in time");
+}
+
 async fn server(disk: &SimDisk, url: &str, format: &str) -> (Server, Client) {
     let mail = [
         ("hubs.partitions", "2"),
@@ -241,12 +255,25 @@ async fn rejected_events_become_dead_letters_that_can_be_resent() {
     };
     let page = tokio::time::timeout(DEADLINE, dead_lettered).await.expect("it is kept in time");
     assert_eq!(page["letters"][0]["why"], "answered 400 Bad Request", "{page}");
+    until_findings(&client, &["OL-3280"]).await;
     assert_eq!(client.get(&format!("{EVENTS}/dead?subscription=post")).await.1["code"], "OL-2052");
     let resend = json!({"subscription": "mail", "ids": [page["letters"][0]["id"]]});
     let (status, resent) = client.call("POST", &format!("{EVENTS}/resend"), Some(resend)).await;
     assert_eq!((status, &resent["changed"]), (200, &json!(true)), "{resent}");
     let events = receiver.took(3).await;
     assert_eq!(events[2][0]["subject"], "durable/orchestrator/Running");
+    until_findings(&client, &[]).await;
+    server.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failing_receiver_is_a_health_finding_until_it_recovers() {
+    let (receiver, url) = Receiver::start(&[StatusCode::SERVICE_UNAVAILABLE; 100]).await;
+    let (server, client) = server(&SimDisk::new(1), &url, "cloudevents").await;
+    client.call("POST", INSTANCES, Some(json!({"name": "Order"}))).await;
+    until_findings(&client, &["OL-3024"]).await;
+    receiver.answers.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    until_findings(&client, &[]).await;
     server.stop().await.expect("it stops");
 }
 

@@ -114,7 +114,7 @@ super::codes! { WORK_CODES
         "Use the same `[events]` settings on all nodes. If the subscription is no longer needed, add it to `events.retired`."
     }
     Warning POST_FAILED "OL-3024" "webhook delivery failed" {
-        "A webhook request received no response or a retryable error. The cause is logged at the first failure and whenever it changes."
+        "A webhook request received no response or a retryable error. Health shows the cause while the request is being retried."
         "Delivery is retried for `events.retry_for`, after which the events become dead letters. Later events wait behind them."
         "Check the receiver, its certificate, and the subscription's `url` and `secret`. `outlast events subscriptions` shows the backlog."
     }
@@ -157,5 +157,10 @@ super::codes! { WORK_CODES
         "A worker has held an orchestration turn for 30 seconds and responded to nothing. It may be frozen behind a proxy that answers its keepalives, or all of its threads may be blocked."
         "Its turns move to other workers. Until it responds, it gets only one trial item every 30 seconds. Its activities stay with it until it disconnects or they time out."
         "Check the worker's logs, and restart it. If long activities occupy all of its threads, give it more threads or fewer activity slots."
+    }
+    Warning DEAD_LETTERS "OL-3280" "webhook subscription has dead letters" {
+        "The receiver rejected lifecycle events, or did not accept them within `events.retry_for`."
+        "The receiver lacks these events. They are kept, and this warning lasts until it has accepted them or the subscription is retired."
+        "Fix the receiver, then run `outlast events resend SUBSCRIPTION`."
     }
 }
