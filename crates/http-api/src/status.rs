@@ -9,9 +9,9 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use operations::admin::diagnosis::findings;
 use operations::admin::locks;
 use operations::admin::warnings::{
-    catalog_unavailable, clock_wrong, degraded, ending, not_serving, of_locks, of_others, of_ownership,
-    of_queue, of_refused, of_work, one_domain, recovering_warning, removed, silent, slow, unknown_hubs,
-    warning, without_backup,
+    catalog_unavailable, clock_wrong, contested, degraded, ending, not_serving, of_locks, of_others,
+    of_ownership, of_queue, of_refused, of_work, one_domain, recovering_warning, removed, silent, slow,
+    unknown_hubs, warning, without_backup,
 };
 use partition::messages::Unavailable;
 use peers::fail_fast;
@@ -37,6 +37,9 @@ impl NodeApi {
             soon(node.catalog().credentials()),
             soon(node.catalog().reports())
         );
+        if let Some(duplicate) = contested(node) {
+            return (Vec::new(), vec![duplicate]);
+        }
         let views = match views {
             Some(views) => views,
             None => {

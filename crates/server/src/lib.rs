@@ -213,6 +213,14 @@ impl Server {
         }
     }
 
+    /// Returns once the peers have proved that another process runs as this node. The caller must stop the node.
+    pub fn until_clone(&self) -> BoxFuture<'_, Refusal> {
+        match &self.membership {
+            Some(membership) => Box::pin(membership.until_clone()),
+            None => Box::pin(std::future::pending()),
+        }
+    }
+
     /// A timeout for [`Self::stop`], which blocks while the disk hangs. It allows two drain timeouts, for work and for
     /// connections, plus several operations on a nearly stalled disk.
     pub fn stops_within(&self) -> Duration {

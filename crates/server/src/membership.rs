@@ -82,6 +82,10 @@ impl Carrier for Late {
             sessions.refuse(peers);
         }
     }
+
+    fn is_contested(&self) -> bool {
+        self.0.get().is_some_and(|sessions| sessions.is_contested())
+    }
 }
 
 impl Membership {
@@ -212,6 +216,14 @@ impl Membership {
         node.tasks().spawn_critical("certificate renewal", Box::pin(renewing));
         node::lifecycle::background::spawn_member(node, Some(self.about.clone()));
         Ok(())
+    }
+
+    /// Waits until this node is proved to be a clone, and keeps it from ever taking the place of the other process.
+    pub(crate) async fn until_clone(&self) -> Refusal {
+        let Some(sessions) = self.late.0.get() else { return std::future::pending().await };
+        sessions.until_clone().await;
+        sessions.stop().await;
+        self.files.mark_clone(&self.kept)
     }
 
     /// Flushes pending frames and closes all sessions.

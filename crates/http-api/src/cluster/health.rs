@@ -11,7 +11,7 @@ use http::StatusCode;
 use node::catalog::layout::{Layout, VotersOf};
 use operations::admin::convert::parse_span;
 use operations::admin::diagnosis::findings;
-use operations::admin::health::{HealthInputs, evaluate_health};
+use operations::admin::health::{HealthInputs, evaluate_health, of_duplicate};
 use operations::admin::lookup::{find_hub, find_node};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
@@ -69,6 +69,9 @@ async fn show(
         diagnosed,
         work
     );
+    if let Some(health) = app.node().ok().and_then(|node| of_duplicate(node)) {
+        return Ok(JsonBody(health));
+    }
     let (layout, received_at) = layout_result?;
     let (locks, leases) = (locks?, app.api.cached_leases()?);
     let (node, node_findings) = app.api.findings()?;

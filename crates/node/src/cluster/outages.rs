@@ -122,6 +122,16 @@ impl Node {
         let (started, me) = (self.platform.clock.monotonic(), self.gateway().me());
         loop {
             tokio::time::sleep(INTERVAL).await;
+            // Peers that reject this process as a duplicate are not down.
+            if self.gateway().links().is_contested() {
+                (groups, nodes) = (Onsets(BTreeMap::new()), Onsets(BTreeMap::new()));
+                self.gateway().set_lost_quorums(BTreeSet::new());
+                let before = self.outages.borrow().clone();
+                if before != Outages::default() {
+                    self.publish_outages(&self.catalog.last_accepted_layout(), &before, Outages::default());
+                }
+                continue;
+            }
             let (layout, peers) = (self.catalog.last_accepted_layout(), self.peer_handler.connected());
             let judged = self.judge_leaderless(&layout).await;
             let now = (self.platform.clock.monotonic(), self.now());

@@ -118,6 +118,15 @@ pub fn evaluate_health(inputs: HealthInputs, policy: Policy, now: Timestamp) -> 
     ClusterHealth { schema: SCHEMA, health, subjects, cached_at: cached_at.map(rfc3339::since_1970) }
 }
 
+/// The health to report instead while peers reject this process as a duplicate, and so look down to it.
+pub fn of_duplicate(node: &node::Node) -> Option<ClusterHealth> {
+    let api::Warning { code, detail, .. } = super::warnings::contested(node)?;
+    let findings = vec![Finding::own(&code, Health::Error, detail)];
+    let verdict = Verdict { health: Health::Error, findings };
+    let subjects = vec![to_subject(&node.catalog().cached(), Kind::Cluster.into(), verdict)];
+    Some(ClusterHealth { schema: SCHEMA, health: HealthState::Error, subjects, cached_at: None })
+}
+
 fn work_findings(hub: &HubDiagnosis) -> impl Iterator<Item = Finding> {
     let prefix = format!("hub {}: ", hub.name);
     super::warnings::of_work(hub).into_iter().map(move |api::Warning { code, detail, .. }| {

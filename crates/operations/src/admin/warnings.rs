@@ -220,6 +220,12 @@ pub fn removed(node: &Node) -> Option<Warning> {
     node.gateway().is_removed().then(|| warning(&codes::PEER_REMOVED, detail()))
 }
 
+/// Warns if peers reject this process as a duplicate.
+pub fn contested(node: &Node) -> Option<Warning> {
+    let detail = || "peers reject this node because another process has its identity".to_owned();
+    node.gateway().links().is_contested().then(|| warning(&codes::PEER_TWICE, detail()))
+}
+
 /// Warns about recovering replicas. The state persists only without a leader, and may be the cause.
 pub fn recovering_warning(node: &Node) -> Option<Warning> {
     let count = node.metrics().partitions.recovering.get();

@@ -101,6 +101,7 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
         () = wait_for_signal(&mut interrupt, &mut terminate) => Ok(Stopped::Exit(Exit::Done)),
         () = node.crash_requested() => Err(crash()),
         said = server.broken() => Err(trouble::broken(&said)),
+        why = server.until_clone() => Err(trouble::cloned(why.code, &why.text)),
         () = agent::run(&node, binaries.clone()) => Ok(Stopped::Restart),
     };
     drop(node);

@@ -67,6 +67,12 @@ pub(super) fn broken(message: &str) -> Failed {
         .next("restart the server, and report the bug with the log lines above")
 }
 
+/// A server that has stopped because another process runs as its node.
+pub(super) fn cloned(code: &'static Code, message: &str) -> Failed {
+    Failed::new(Exit::Failure, code, format!("the server stopped because {message}"))
+        .not_happened("the cluster continues with the other process")
+}
+
 /// A graceful shutdown that failed.
 pub(super) fn at_the_end(message: &str) -> Failed {
     Failed::new(Exit::Failure, &codes::LOG_POISONED, format!("shutdown failed: {message}"))

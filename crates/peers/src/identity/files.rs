@@ -9,6 +9,7 @@
 //! | `tokens/` | join tokens that were made here (`tokens`) | the same |
 //! | `has-run` | marks that a WAL belongs to this identity | nodes that have run |
 //! | `expelled` | marks that the node must never serve again | nodes that know they were removed |
+//! | `clone` | blocks startup | copies of a node that another process was running |
 //! | `retired/` | certificates and key under the previous CA | survivors of a recovery that replaced the CA |
 //! | `recovery-plan.json` | blocks startup | nodes on which `cluster recover apply` is unfinished |
 //!
@@ -36,6 +37,7 @@ const NODE: &str = "node.pem";
 const NODE_KEY: &str = "node.key";
 const HAS_RUN: &str = "has-run";
 const EXPELLED: &str = "expelled";
+const CLONE: &str = "clone";
 /// The plan of an unfinished `cluster recover apply`, relative to the data directory.
 pub const UNFINISHED_PLAN: &str = "cluster/recovery-plan.json";
 /// The counterpart of `has-run` in the WAL directory.
@@ -161,6 +163,17 @@ impl Files {
         self.write_file(EXPELLED, text, Readers::All)
     }
 
+    /// Durably records that another process runs as this node. Returns the reason to stop.
+    pub fn mark_clone(&self, kept: &NodeRecord) -> Refusal {
+        let text = "Another process was running as this node. See `outlast explain OL-5280`.\n";
+        let mut refusal = cloned(kept);
+        if let Err(why) = self.write_file(CLONE, text, Readers::All) {
+            refusal.text +=
+                &format!("; do not start it again, because this could not be recorded: {}", why.text);
+        }
+        refusal
+    }
+
     fn read_identity(&self, kept: &NodeRecord) -> Result<Identity, Refusal> {
         let credentials = NodeCredentials {
             ca: self.read_needed(CA)?,
@@ -240,8 +253,11 @@ impl Files {
     }
 
     /// Rejects an identity whose WAL is missing. Call it before opening the WAL. With a new WAL, its replicas could
-    /// contradict their earlier votes and acknowledgements.
+    /// contradict their earlier votes and acknowledgements. So could those of a clone, which is rejected too.
     pub fn check_data(&self, kept: &NodeRecord) -> Result<(), Refusal> {
+        if self.read_file(CLONE)?.is_some() {
+            return Err(cloned(kept));
+        }
         let plan = self.data_dir.join(UNFINISHED_PLAN);
         if self.disk.exists(&plan).map_err(|error| self.failed("look for", &plan, &error))? {
             let text = format!("a cluster recovery was interrupted; its plan is in {}", plan.display());
@@ -388,6 +404,12 @@ impl Files {
     fn unusable(&self, error: &Unusable) -> Refusal {
         Refusal::new(&codes::IDENTITY_UNUSABLE, format!("{}: {error}", self.dir.display()))
     }
+}
+
+fn cloned(NodeRecord { name, .. }: &NodeRecord) -> Refusal {
+    let text =
+        format!("this is a clone of node {name:?}: its peers found another process with the same identity");
+    Refusal::new(&codes::NODE_CLONED, text)
 }
 
 fn owner(kept: &NodeRecord) -> String {

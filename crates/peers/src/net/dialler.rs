@@ -66,10 +66,7 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
             Err(cause) => {
                 failures += 1;
                 shared.quiet.log_outbound(node, address, &cause);
-                if matches!(&cause, HandshakeError::RefusedBy(refusal) if refusal.code == &codes::PEER_REMOVED)
-                {
-                    shared.handler.removed();
-                }
+                record_refusal(&shared, node, &cause);
                 let is_cut_off =
                     matches!(cause, HandshakeError::Broken(_) | HandshakeError::Late) && before.is_none();
                 if is_cut_off && let Some(connection) = dial_via_relay(&shared, node, &nodes).await {
@@ -78,6 +75,20 @@ pub(super) async fn run(shared: Arc<Shared>, node: NodeId, addresses: watch::Rec
                 }
             }
         }
+    }
+}
+
+/// Notes what a failed handshake reveals about this node's membership.
+fn record_refusal(shared: &Shared, by: NodeId, cause: &HandshakeError) {
+    let code = if let HandshakeError::RefusedBy(refusal) = cause { Some(refusal.code) } else { None };
+    let is_clone = code == Some(&codes::NODE_CLONED);
+    shared.table.set_contested(by, is_clone || code == Some(&codes::PEER_TWICE));
+    // Two processes may each have some of the peers. Only the one that is left without any gives up.
+    if is_clone && shared.table.is_contested() {
+        shared.is_clone.send_replace(true);
+    }
+    if code == Some(&codes::PEER_REMOVED) {
+        shared.handler.removed();
     }
 }
 

@@ -17,6 +17,7 @@ use runtime::transport::links::Peer;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
+use super::clones::CloneDetector;
 use super::table::{Occupied, Place, Table};
 use super::tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Hello, Incoming, PROTOCOL, PROTOCOL_OLDEST, Verdict, write_message};
@@ -64,6 +65,7 @@ pub(super) struct Own {
     pub(super) agreed: Agreed,
     pub(super) identity: Arc<Identity>,
     pub(super) incarnation: u64,
+    pub(super) clones: CloneDetector,
 }
 
 impl Own {
@@ -215,12 +217,22 @@ impl Own {
         if table.is_severed(node) {
             return no(&codes::FAULT_ACTIVE, format!("an injected fault has cut the link to node {node}"));
         }
-        if table.is_refused(&peer) {
-            return no(&codes::PEER_TWICE, format!("other nodes have seen another process of node {node}"));
-        }
-        match table.incarnation(node) {
-            Some(incarnation) if incarnation != hello.incarnation => Err(twice(&peer, incarnation)),
-            Some(_) | None => Ok(()),
+        self.check_unique(&peer, table)
+    }
+
+    fn check_unique(&self, peer: &Peer, table: &Table) -> Result<(), Refusal> {
+        let node = peer.node;
+        match table.incarnation(node).filter(|holder| *holder != peer.incarnation) {
+            Some(holder) if self.clones.reject(peer, holder) => {
+                let text = format!("another process is running as node {node}, so this one is a clone");
+                Err(Refusal::new(&codes::NODE_CLONED, text))
+            }
+            Some(holder) => Err(twice(peer, holder)),
+            None if table.is_refused(peer) => {
+                let text = format!("other nodes have seen another process of node {node}");
+                Err(Refusal::new(&codes::PEER_TWICE, text))
+            }
+            None => Ok(()),
         }
     }
 }

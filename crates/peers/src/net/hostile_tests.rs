@@ -4,16 +4,15 @@ use std::sync::Arc;
 
 use bytes::{BufMut as _, BytesMut};
 use engine::id::NodeId;
-use runtime::transport::edition::Agreed;
 use runtime::transport::frame::FRAME_BYTES_MAX;
 use rustls::ClientConfig;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use super::handshake::{Dialled, EstablishedConnection, Own};
+use super::handshake::{Dialled, EstablishedConnection};
 use super::table::Table;
-use super::testing::{Node, PeerEvent, World, clock};
+use super::testing::{Node, PeerEvent, World, clock, own};
 use super::tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Incoming, Relay, Verdict, write_message};
 
@@ -29,7 +28,7 @@ async fn dial_with(config: Arc<ClientConfig>, to: &Node) -> TlsStream<TcpStream>
 
 /// A session whose remote end the test controls.
 async fn session(world: &World, to: &Node) -> EstablishedConnection<TlsStream<TcpStream>> {
-    let own = Own { identity: Arc::new(world.identity(2)), incarnation: 5, agreed: Agreed::not_yet() };
+    let own = own(world.identity(2), 5);
     let stream = dial(world, 2, to).await;
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
     own.greet(stream, certificate, Some(Dialled { node: NodeId(1), is_relayed: false }), &Table::new())

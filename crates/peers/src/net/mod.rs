@@ -2,13 +2,14 @@
 //!
 //! - [`sessions`]: the public API and the listener. `table`: the current sessions.
 //! - `dialler`, [`connector`], `relay`, [`probe`]: outbound connections.
-//! - `tls`, `handshake`: authentication. `wire`: framing and handshake messages.
+//! - `tls`, `handshake`, `clones`: authentication. `wire`: framing and handshake messages.
 //! - `session`: reading, writing and timeouts. `lanes`, `fair`: send queues.
 //! - `log_throttle`: rate-limited error logging.
 //!
 //! If two nodes have several connections, the node with the lower id chooses one and rejects the others while
 //! it lasts. Join requests arrive on the same listener and go to `identity`.
 
+mod clones;
 pub mod connector;
 mod dialler;
 mod fair;

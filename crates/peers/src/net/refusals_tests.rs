@@ -12,14 +12,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use super::handshake::{Dialled, HandshakeError, Own};
 use super::table::{Place, Table};
-use super::testing::{NOW, World, clock};
+use super::testing::{NOW, World, clock, own};
 use super::tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Hello, Incoming, PROTOCOL, Verdict, write_message};
-use crate::identity::{ClusterId, Identity};
-
-fn own(identity: Identity, incarnation: u64) -> Own {
-    Own { identity: Arc::new(identity), incarnation, agreed: Agreed::not_yet() }
-}
+use crate::identity::ClusterId;
 
 type Ends = (client::TlsStream<TcpStream>, server::TlsStream<TcpStream>);
 

@@ -23,6 +23,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
+use super::clones::CloneDetector;
 use super::connector::Connector;
 use super::dialler;
 use super::handshake::{EstablishedConnection, HandshakeError, Own};
@@ -107,6 +108,8 @@ pub(super) struct Shared {
     retired: Option<Arc<ServerConfig>>,
     joins: Option<Arc<Joins>>,
     pub(super) quiet: LogThrottle,
+    /// Whether a peer has proved that another process runs as this node.
+    pub(super) is_clone: watch::Sender<bool>,
 }
 
 /// The sessions with all known or inbound peers.
@@ -142,7 +145,13 @@ impl Sessions {
             carried: Semaphore::new(relay::RELAYED_MAX),
             listening: tls::listening(&identity, Arc::clone(&clock))?,
             retired: identity.retired.as_ref().and_then(|old| tls::listening(old, Arc::clone(&clock)).ok()),
-            own: Own { identity, incarnation, agreed },
+            own: Own {
+                identity,
+                incarnation,
+                agreed,
+                clones: CloneDetector::new(Arc::clone(&clock), settings.silence_max),
+            },
+            is_clone: watch::Sender::new(false),
             table: Table::new(),
             joins,
             handler,
@@ -187,6 +196,12 @@ impl Sessions {
         self.shared.table.peers()
     }
 
+    /// Returns once a peer has proved that another process runs as this node, and this one has no session.
+    pub async fn until_clone(&self) {
+        // The sender lives as long as the sessions.
+        drop(self.shared.is_clone.subscribe().wait_for(|is_clone| *is_clone).await.map(drop));
+    }
+
     /// Stops accepting frames, flushes the queued ones and closes all sessions. Returns once the loss of each has been
     /// announced.
     pub async fn stop(&self) {
@@ -214,6 +229,10 @@ impl Carrier for Sessions {
 
     fn refuse(&self, peers: BTreeSet<Peer>) {
         self.shared.table.refuse(peers);
+    }
+
+    fn is_contested(&self) -> bool {
+        self.shared.table.is_contested()
     }
 }
 

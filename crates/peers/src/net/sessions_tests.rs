@@ -7,7 +7,7 @@ use engine::id::NodeId;
 use runtime::transport::frame::{CatalogMoved, Frame, Kind};
 use runtime::transport::links::{Carrier as _, Lane};
 
-use super::testing::{Node, PeerEvent, Proxy, Wire, World, rows};
+use super::testing::{Node, PeerEvent, Proxy, TIMEOUT, Wire, World, rows};
 
 fn moved(index: u64) -> Frame {
     Kind::CatalogMoved(CatalogMoved { index }).into()
@@ -258,4 +258,22 @@ async fn many_nodes_have_one_session_with_each_other() {
     let stopping = nodes.iter().map(|node| node.sessions.stop());
     let stopped = futures_util::future::join_all(stopping);
     tokio::time::timeout(Duration::from_secs(10), stopped).await.expect("they stop");
+}
+
+#[tokio::test]
+async fn a_second_process_knows_that_it_is_contested_until_the_first_has_gone() {
+    let world = World::new();
+    let (a, b) = pair(&world).await;
+    let second = world.node(2, 23).await;
+    second.know(&[(1, a.address)]);
+    let contested = async {
+        while !second.sessions.is_contested() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, contested).await.expect("it is rejected");
+    assert!(!a.sessions.is_contested() && !b.sessions.is_contested());
+    b.sessions.stop().await;
+    second.connected(&a.peer, 1).await;
+    assert!(!second.sessions.is_contested());
 }

@@ -26,6 +26,8 @@ pub(super) struct Table {
     expelled: RwLock<BTreeSet<NodeId>>,
     /// Processes that are rejected because another process holds the same node identity.
     duplicates: RwLock<BTreeSet<Peer>>,
+    /// Nodes that have rejected this process as a duplicate at the last attempt, since it last had a session.
+    contested_by: RwLock<BTreeSet<NodeId>>,
     /// Nodes that an injected fault keeps out.
     severed: RwLock<BTreeSet<NodeId>>,
     /// Counts the sessions that have ended.
@@ -79,6 +81,7 @@ impl Table {
             expelled: RwLock::default(),
             severed: RwLock::default(),
             duplicates: RwLock::default(),
+            contested_by: RwLock::default(),
             ended: watch::Sender::new(0),
         })
     }
@@ -101,6 +104,7 @@ impl Table {
         }
         let entry = Entry { incarnation: peer.incarnation, is_relayed, lanes: Arc::clone(&lanes) };
         entries.insert(peer.node, entry);
+        self.contested_by.write().unwrap_or_else(PoisonError::into_inner).clear();
         Ok(Place { peer: peer.clone(), lanes, table: Arc::clone(self) })
     }
 
@@ -167,6 +171,22 @@ impl Table {
 
     pub(super) fn is_refused(&self, peer: &Peer) -> bool {
         self.duplicates.read().unwrap_or_else(PoisonError::into_inner).contains(peer)
+    }
+
+    /// Records whether a node has just rejected this process as a duplicate.
+    pub(super) fn set_contested(&self, by: NodeId, is_contested: bool) {
+        let entries = self.read();
+        let mut nodes = self.contested_by.write().unwrap_or_else(PoisonError::into_inner);
+        if is_contested && entries.is_empty() {
+            nodes.insert(by);
+        } else {
+            nodes.remove(&by);
+        }
+    }
+
+    /// Whether this process has no session, and a node rejects it as a duplicate.
+    pub(super) fn is_contested(&self) -> bool {
+        !self.contested_by.read().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
     /// Replaces the set of nodes cut off by fault injection.

@@ -16,6 +16,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
+use super::clones::CloneDetector;
+use super::handshake::Own;
 use super::{Connector, Sessions, Settings, Start};
 use crate::identity::ca::{CertificateAuthority, new_key};
 use crate::identity::{ClusterId, Identity, NodeCredentials};
@@ -23,7 +25,7 @@ use crate::identity::{ClusterId, Identity, NodeCredentials};
 pub(crate) const NOW: Duration = Duration::from_secs(1_800_000_000);
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(500);
 /// A test that waits that long has failed.
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A snapshot chunk of about this size.
 pub(super) fn rows(part: u32, bytes: usize) -> Frame {
@@ -135,6 +137,12 @@ impl World {
 
 pub(crate) fn clock() -> Arc<SimClock> {
     Arc::new(SimClock::new(NOW))
+}
+
+/// One side of a handshake.
+pub(super) fn own(identity: Identity, incarnation: u64) -> Own {
+    let clones = CloneDetector::new(clock(), SILENCE_MAX);
+    Own { identity: Arc::new(identity), incarnation, agreed: Agreed::not_yet(), clones }
 }
 
 pub(super) struct Node {

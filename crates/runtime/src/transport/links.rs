@@ -38,6 +38,10 @@ pub trait Carrier: Send + Sync + std::fmt::Debug {
     fn cut(&self, _node: NodeId) {}
     /// Blocks sessions with these processes, replacing the previous set.
     fn refuse(&self, _peers: BTreeSet<Peer>) {}
+    /// Whether this process has no session, and a peer rejects it in favour of another with the same identity.
+    fn is_contested(&self) -> bool {
+        false
+    }
     /// For fault injection: blocks sessions with these nodes, replacing the previous set.
     fn sever(&self, _nodes: BTreeSet<NodeId>) {}
 }
@@ -92,6 +96,11 @@ impl Links {
         if let Some(carrier) = &self.carrier {
             carrier.refuse(peers);
         }
+    }
+
+    /// See [`Carrier::is_contested`].
+    pub fn is_contested(&self) -> bool {
+        self.carrier.as_ref().is_some_and(|carrier| carrier.is_contested())
     }
 
     /// See [`Carrier::sever`].

@@ -39,6 +39,11 @@ pub(super) fn for_removed_node() -> NextStep {
     step(advice, "outlast explain OL-5017".to_owned())
 }
 
+pub(super) fn for_duplicate() -> NextStep {
+    let advice = "The peers are running, but reject this node because another process has its identity. Ask one of them.";
+    step(advice, "outlast explain OL-5015".to_owned())
+}
+
 pub(super) fn next_steps(
     survey: &Survey<'_>,
     leaderless: &[&PlacementView],

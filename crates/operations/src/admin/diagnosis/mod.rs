@@ -67,7 +67,7 @@ pub async fn status(node: &Node) -> RecoveryStatus {
         Survey { layout, collected: node.collect_evidence(&groups, WAIT).await, lost: node.lost_quorums() };
     let partitions = Vec::from_iter(leaderless.iter().map(|placement| survey.describe(placement)));
     let (open, me) = (recoveries.as_deref().unwrap_or_default(), node.gateway().me());
-    RecoveryStatus {
+    let status = RecoveryStatus {
         schema: SCHEMA,
         node: node_name(layout, me),
         as_of: rfc3339::since_1970(node.clock().wall()),
@@ -83,7 +83,13 @@ pub async fn status(node: &Node) -> RecoveryStatus {
         },
         partitions,
         recoveries: recoveries.map(|jobs| jobs.iter().map(open_recovery).collect()),
+    };
+    if !node.gateway().links().is_contested() {
+        return status;
     }
+    // What a rejected duplicate can reach says nothing about the cluster.
+    let (state, next) = (RecoveryState::Unknown, vec![advice::for_duplicate()]);
+    RecoveryStatus { state, next, nodes_down: Vec::new(), partitions: Vec::new(), ..status }
 }
 
 fn is_under_recovery(open: &[RecoveryJob], (hub, partition): Group) -> bool {

@@ -1,5 +1,6 @@
 //! Quorum loss: diagnosis and recovery.
 
+mod clones;
 mod data_loss;
 mod diagnosis;
 mod earlier_archives;

@@ -56,7 +56,7 @@ super::codes! { PEER_CODES
     Error PEER_TWICE "OL-5015" "duplicate node identity" {
         "Two processes with the same node identity connected to one peer, or each to a different peer."
         "The second process is rejected while the first is alive. If they connected to different peers, the one connected to the higher node id is rejected while the other is reachable. Nothing was changed. This can appear briefly after a machine crash, until the old session times out."
-        "If two processes are running, stop the one with the copied data directory and never restart it: each copy is unaware of the other's Raft votes and acknowledgements. Join that machine as a new node with an empty data directory."
+        "Wait a few seconds: a restarted node is admitted, and a clone stops with OL-5280. If this lasts, stop the process with the copied data directory and never restart it."
     }
     Error PEER_NONSENSE "OL-5016" "invalid data on a peer connection" {
         "A peer connection carried another protocol, or an oversized or malformed message."
@@ -212,5 +212,10 @@ super::codes! { PEER_CODES
         "A node has created a cluster because every peer was empty, or `bootstrap.create` still permits that."
         "After the loss of all volumes, clients would use a cluster without their task hubs."
         "Set `bootstrap.create = false` on every node. If these nodes had a cluster before, stop them and mount its volumes, or run `outlast cluster restore`."
+    }
+    Error NODE_CLONED "OL-5280" "node is a clone" {
+        "Another process with this node's identity stayed connected to the peers while they rejected this one. One of the two runs on a copied data directory or machine image."
+        "The cluster continues with the other process. This directory lacks that one's Raft votes and acknowledgements, so the server has stopped, and the file `cluster/clone` keeps it from starting again. Its data is kept."
+        "Join this machine under a new name, with an empty data directory. Only to recover a cluster that has since been lost, delete `cluster/clone`."
     }
 }
