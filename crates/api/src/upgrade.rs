@@ -86,6 +86,9 @@ pub struct UpgradePolicy {
     /// Restart nodes although that interrupts partitions with fewer than three voters and services with one instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allow_downtime: Option<bool>,
+    /// Let a service's new version pass without having done any work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_idle: Option<bool>,
 }
 
 /// Starts a rolling upgrade of Outlast.
@@ -155,6 +158,9 @@ pub struct UpgradeActionRequest {
     /// Accept that restarts erase volatile hubs with fewer than three replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erase_volatile: Option<bool>,
+    /// With `resume`, let a service's new version pass without having done any work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_idle: Option<bool>,
 }
 
 /// The state of a rolling upgrade.

@@ -12,6 +12,8 @@ pub enum Request {
     Pause,
     /// Continue with a new deadline.
     Resume,
+    /// Let a service's new version pass without having done any work.
+    AllowIdle,
     /// Return all members to their previous version.
     Rollback,
     /// End without waiting for the members.
@@ -32,7 +34,7 @@ pub fn implied_target(upgrades: &[Upgrade], request: Request) -> Result<&Upgrade
         match request {
             Request::Rollback => it.holds_version() || (is_completed(it) && !it.is_cluster() && !is_replaced),
             Request::Abort => it.holds_version(),
-            Request::Pause | Request::Resume | Request::Finalize => false,
+            Request::Pause | Request::Resume | Request::AllowIdle | Request::Finalize => false,
         }
     };
     let candidates: Vec<&Upgrade> = upgrades.iter().filter(is_candidate).collect();
@@ -62,6 +64,7 @@ pub fn apply_request(
                 (next.paused, next.attempt) = (false, now.into());
             }
         }
+        (Request::AllowIdle, Phase::Upgrading | Phase::RollingBack) => next.needs_work = false,
         (Request::Rollback, Phase::Completed) if upgrade.is_cluster() => {
             return Err("was finalized and can no longer be rolled back");
         }

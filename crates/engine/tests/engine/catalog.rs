@@ -434,6 +434,7 @@ pub(crate) const TRANSCRIPTS: &[&str] = &[
     "upgrades.txt",
     "services.txt",
     "service-resources.txt",
+    "upgrade-evidence.txt",
     "takeover.txt",
     "guards.txt",
     "drills.txt",

@@ -23,6 +23,7 @@ fn change(line: &Line<'_>) -> ChangeService {
 
 fn command(line: &Line<'_>) -> Command {
     let (id, revision, service) = (line.small("id"), line.number("revision"), line.value("service"));
+    let progress = Progress { needs_work: line.number("needs_work") != 0, ..Progress::default() };
     match line.word(1).as_str() {
         "create" => Command::ChangeService(change(line)),
         "assign" => Command::AssignService(AssignService { name: service, revision, nodes: vec![1, 2] }),
@@ -46,7 +47,14 @@ fn command(line: &Line<'_>) -> Command {
             });
             let baseline = Baseline { workers: workers.map(Box::new), ..Baseline::default() };
             Command::BeginUpgrade(Box::new(BeginUpgrade {
-                upgrade: Upgrade { id, service, group: line.small("group"), baseline, ..Upgrade::default() },
+                upgrade: Upgrade {
+                    id,
+                    service,
+                    group: line.small("group"),
+                    baseline,
+                    progress,
+                    ..Upgrade::default()
+                },
                 change,
             }))
         }
@@ -57,7 +65,7 @@ fn command(line: &Line<'_>) -> Command {
             let upgraded = numbers(&line.value("upgraded"));
             let members =
                 [1, 2].map(|node| Member { node, upgraded: upgraded.contains(&node), ..Member::default() });
-            let progress = Progress { phase, members: members.into(), ..Progress::default() };
+            let progress = Progress { phase, members: members.into(), ..progress };
             Command::UpdateUpgrade(Box::new(UpdateUpgrade { id, revision, progress, summary: String::new() }))
         }
     }

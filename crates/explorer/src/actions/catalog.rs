@@ -433,6 +433,7 @@ pub(super) const ACTIONS: &[Action] = &[
         fields: &[
             field("id", "Upgrade", Target),
             field("erase-volatile", "Erase volatile hubs that cannot survive a restart", Flag),
+            field("allow-idle", "Accept a service's new version although it has done no work", Flag),
         ],
         call: |_, form| control_upgrade(api::UpgradeAction::Resume, form),
         result: "upgrades",
@@ -489,7 +490,9 @@ pub(super) const ACTIONS: &[Action] = &[
 
 fn control_upgrade(action: api::UpgradeAction, form: &Params) -> Result<Call> {
     let (upgrade, erase_volatile) = (Some(form.number("id")?), form.has("erase-volatile").then_some(true));
-    Ok(api::control_upgrade(&api::UpgradeActionRequest { action, upgrade, erase_volatile }).into())
+    let allow_idle = form.has("allow-idle").then_some(true);
+    Ok(api::control_upgrade(&api::UpgradeActionRequest { action, upgrade, erase_volatile, allow_idle })
+        .into())
 }
 
 fn json(form: &Params, name: &str) -> Result<Option<Box<RawValue>>> {

@@ -88,7 +88,7 @@ impl Job for Driver {
     }
 }
 
-/// Proposes new progress. A change of state is audited under the name `by`.
+/// Proposes new progress. A change of state, and the waiver of work, is audited under the name `by`.
 pub(super) async fn store(
     node: &Node,
     before: &Upgrade,
@@ -101,10 +101,17 @@ pub(super) async fn store(
         reset_reassigned(before, service, &mut progress);
     }
     let after = Upgrade { progress: progress.clone(), ..before.clone() };
-    let (id, state, summary) = (after.id, view::state(&after), view::summary(&after));
+    let (id, state) = (after.id, view::state(&after));
+    let allows_idle = before.progress.needs_work && !progress.needs_work;
+    let summary = if allows_idle {
+        format!("{} may pass without having done any work", view::title(&after))
+    } else {
+        view::summary(&after)
+    };
     let update = UpdateUpgrade { id, revision: before.revision, progress, summary: summary.clone() };
     let (command, is_transition) = (Command::UpdateUpgrade(Box::new(update)), state != view::state(before));
-    node.catalog().change_hub("", if is_transition { audited(by, command) } else { command }).await?;
+    let command = if is_transition || allows_idle { audited(by, command) } else { command };
+    node.catalog().change_hub("", command).await?;
     if is_transition && by == BY && matches!(state, UpgradeState::Paused | UpgradeState::RollingBack) {
         tracing::warn!(code = codes::UPGRADE_FAILED.id, "{summary}");
     } else if is_transition || after.progress.stage != before.progress.stage {

@@ -1,6 +1,6 @@
 //! Finds work that a service's new version should have shown by now. Its health is unknown until it has.
 
-use engine::catalog::upgrade::Upgrade;
+use engine::catalog::upgrade::{Stage, Upgrade};
 use node::worker_connections::WorkEvent;
 use partition::dispatch::{Kind, Queue};
 
@@ -10,14 +10,20 @@ use crate::hosting::{Owner, WorkReport};
 /// Results of the previous version after which the new one should have had some too.
 const RESULTS_MIN: u64 = 10;
 
-/// Describes the first gap.
-pub(super) fn find(upgrade: &Upgrade, report: &WorkReport, instances: &[Instance<'_>]) -> Option<String> {
+/// Describes the first gap. `owner_site` holds the hub's lease.
+pub(super) fn find(
+    upgrade: &Upgrade,
+    report: &WorkReport,
+    instances: &[Instance<'_>],
+    owner_site: Option<&str>,
+) -> Option<String> {
     let (old, new) = instances.iter().partition(|it| it.work.version == upgrade.previous);
     let it = Comparison { upgrade, report, old, new };
     it.unproven_activity()
         .or_else(|| it.bypassed())
         .or_else(|| it.unreplaced_worker())
         .or_else(|| it.neglected_work())
+        .or_else(|| it.idle(owner_site))
 }
 
 struct Comparison<'a> {
@@ -107,6 +113,23 @@ impl Comparison<'_> {
         let queue = self.report.waiting.iter().find(is_neglected)?;
         Some(format!("work for {:.200} is waiting, and the new version has taken none", queue.name))
     }
+
+    /// A new version that has succeeded at nothing. A standby site gets no work, so it may go before the owner's.
+    fn idle(&self, owner_site: Option<&str>) -> Option<String> {
+        let Upgrade { service, progress, .. } = self.upgrade;
+        let is_at_owner = |it: &&Instance<'_>| Some(it.site.as_str()) == owner_site;
+        let is_on_standby = self.old.iter().any(is_at_owner) && !self.new.iter().any(is_at_owner);
+        // Results count from the last resume, but work that went well during the pause is evidence too.
+        let has_worked = self.new.iter().flat_map(|it| it.work.results).any(|it| it.succeeded > 0)
+            || self.new.iter().flat_map(|it| &it.connections).any(|it| it.is_proven);
+        let is_due = progress.needs_work && progress.stage() == Stage::Observe && !self.new.is_empty();
+        (is_due && !has_worked && !is_on_standby).then(|| {
+            format!(
+                "the new version has done no work yet; give it some, or accept it untested with \
+                 `outlast upgrade resume --service {service} --allow-idle`"
+            )
+        })
+    }
 }
 
 #[cfg(test)]
@@ -118,7 +141,7 @@ mod tests {
     use crate::hosting::ConnectionWork;
 
     #[test]
-    fn an_idle_release_is_held_only_by_waiting_work_that_its_predecessor_did() {
+    fn a_release_that_may_be_idle_is_held_only_by_waiting_work_that_its_predecessor_did() {
         let mut upgrade = Upgrade { previous: 1, ..Upgrade::default() };
         let (results, names) =
             (vec![Tally { received: 1, succeeded: 1, failed: 0 }; 2], vec!["order".to_owned()]);
@@ -137,11 +160,32 @@ mod tests {
             let new = ConnectionWork { counts: [[delivered, 0, 0, 0]; 3], ..ConnectionWork::default() };
             let work = InstanceWork { version: 2, is_connected: true, ..InstanceWork::default() };
             let instances = [Instance { node: 1, site: String::new(), work, connections: vec![&new] }];
-            find(&upgrade, &report, &instances).is_some()
+            find(&upgrade, &report, &instances, None).is_some()
         };
         for (kind, name) in [(Kind::Turn, "order"), (Kind::Activity, "charge")] {
             assert!(is_held(kind, name, 0));
             assert!(!is_held(kind, name, 1) && !is_held(kind, "unrelated", 0));
         }
+    }
+
+    #[test]
+    fn a_release_needs_one_success_unless_the_owner_site_is_still_to_come() {
+        let mut upgrade = Upgrade { previous: 1, ..Upgrade::default() };
+        upgrade.progress.needs_work = true;
+        upgrade.progress.set_stage(Stage::Observe);
+        // Each instance is a site, a version and a number of successes.
+        let is_held = |instances: &[(&str, u32, u64)]| {
+            let instance = |(site, version, succeeded): &(&str, u32, u64)| {
+                let results = [Tally { received: 1, succeeded: *succeeded, failed: 1 }; 3];
+                let work = InstanceWork { version: *version, results, ..InstanceWork::default() };
+                Instance { node: 1, site: (*site).to_owned(), work, connections: Vec::new() }
+            };
+            let instances: Vec<_> = instances.iter().map(instance).collect();
+            find(&upgrade, &WorkReport::default(), &instances, Some("west")).is_some()
+        };
+        assert!(is_held(&[("west", 2, 0), ("west", 1, 1)]) && is_held(&[("west", 2, 0), ("east", 1, 0)]));
+        assert!(!is_held(&[("east", 2, 0), ("west", 1, 1)]));
+        assert!(is_held(&[("east", 2, 0), ("west", 2, 0)]) && is_held(&[("east", 2, 0)]));
+        assert!(!is_held(&[("east", 2, 0), ("west", 2, 1)]));
     }
 }

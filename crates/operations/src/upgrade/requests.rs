@@ -84,7 +84,11 @@ pub async fn intervene(
         // Only a finalization may end the possibility to go back.
         Box::pin(node.hold_upgrade(by)).await?;
     }
-    let changed = Box::pin(submit(node, upgrade.clone(), request, by)).await?;
+    let mut upgrade = upgrade.clone();
+    if request == Request::Resume && body.allow_idle == Some(true) {
+        upgrade = Box::pin(submit(node, upgrade, Request::AllowIdle, by)).await?;
+    }
+    let changed = Box::pin(submit(node, upgrade, request, by)).await?;
     Ok(RollingUpgrade { risks: Vec::from_iter(risk), ..view::describe(&changed) })
 }
 

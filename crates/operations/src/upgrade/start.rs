@@ -8,7 +8,7 @@ use control::stop_check::VoterSet;
 use control::upgrade::update_members;
 use engine::catalog::services::{ChangeService, Definition, Service, ServiceAction};
 use engine::catalog::upgrade::{
-    BeginUpgrade, EVIDENCE_SINCE, Phase, Policy, Progress, UPGRADES_SINCE, Upgrade,
+    BeginUpgrade, EVIDENCE_SINCE, NEEDS_WORK_SINCE, Phase, Policy, Progress, UPGRADES_SINCE, Upgrade,
 };
 use engine::catalog::{AdminOp, Command, Refusal};
 use futures_util::future::join_all;
@@ -79,6 +79,9 @@ pub(super) async fn draft(
     let earlier = node.catalog().upgrades().await?;
     check_unblocked(&earlier, &upgrade)?;
     upgrade.id = earlier.last().map_or(1, |it| it.id + 1);
+    upgrade.progress.needs_work = !upgrade.is_cluster()
+        && policy.allow_idle != Some(true)
+        && node.catalog().has_cluster_version(NEEDS_WORK_SINCE).await?;
     Ok(upgrade)
 }
 
@@ -237,9 +240,15 @@ async fn roll_forward(
         return Err(Coded(&codes::UPGRADE_IN_PROGRESS, detail));
     }
     let (members, now) = (stuck.progress.members.clone(), node.now());
-    let unjudged = stuck.progress.unjudged.clone();
-    let progress =
-        Progress { members, unjudged, since: now.into(), attempt: now.into(), ..Progress::default() };
+    let (unjudged, needs_work) = (stuck.progress.unjudged.clone(), stuck.progress.needs_work);
+    let progress = Progress {
+        members,
+        unjudged,
+        needs_work,
+        since: now.into(),
+        attempt: now.into(),
+        ..Progress::default()
+    };
     Ok(view::describe(&super::driver::store(node, stuck, progress, by).await?))
 }
 
@@ -267,6 +276,10 @@ pub(super) async fn prepare(
         let foreign =
             Box::pin(workload::blocked_elsewhere(node, &Scope::of(service), &workers.names)).await?;
         upgrade.baseline.stuck = upgrade.baseline.stuck.saturating_sub(foreign);
+        // A worker's results are forgotten when it reconnects, so the hub's data counts too.
+        upgrade.progress.needs_work = upgrade.progress.needs_work
+            && (workers.results.iter().any(|it| it.succeeded > 0)
+                || Box::pin(workload::has_done_work(node, &Scope::of(service))).await?);
         upgrade.baseline.workers = Some(Box::new(workers));
     }
     Ok(Box::new(BeginUpgrade { upgrade, change: Some(change) }))

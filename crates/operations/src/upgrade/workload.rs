@@ -115,11 +115,13 @@ async fn judge(
     {
         return Ok(Verdict::Healthy);
     }
-    let coverage = gaps::find(upgrade, &survey.report, &instances).map_or(Verdict::Healthy, Verdict::Unknown);
+    let coverage = gaps::find(upgrade, &survey.report, &instances, owner_site(node, scope).as_deref())
+        .map_or(Verdict::Healthy, Verdict::Unknown);
     let mut found = Box::pin(sample(node, layout, scope, since)).await?;
     let (mut failed, mut owners) = (std::mem::take(&mut found.failed), Vec::new());
     for new in instances.iter().filter(|it| it.work.version != upgrade.previous) {
-        judged.extend((new.work.result_count() > 0).then_some(new.node));
+        let has_results = new.work.result_count() > 0 || new.connections.iter().any(|it| it.is_proven);
+        judged.extend(has_results.then_some(new.node));
         owners.extend(new.connections.iter().map(|it| it.owner.clone()));
         if new.connections.iter().any(|it| !scope.includes(&it.hub)) {
             // The sample does not cover that hub, so every failed turn counts.
@@ -147,7 +149,7 @@ async fn judge(
             Some((_, name)) if !before.names.is_empty() => {
                 before.names.iter().any(|it| it.eq_ignore_ascii_case(name))
             }
-            Some((NeededKind::Orchestration, name)) => has_run(node, scope, name).await?,
+            Some((NeededKind::Orchestration, name)) => has_run(node, scope, Some(name)).await?,
             Some((NeededKind::Entity, _)) => true,
         };
         found.unserved.extend(is_own.then_some((text, work)));
@@ -155,13 +157,29 @@ async fn judge(
     Ok(compare(upgrade, &found, Duration::ZERO).or_worse(own).or_worse(coverage))
 }
 
-/// Whether an orchestration has ever had a worker, unlike one with a mistyped name.
-async fn has_run(node: &Node, scope: &Scope, name: &str) -> Result<bool, Unavailable> {
+fn owner_site(node: &Node, scope: &Scope) -> Option<String> {
+    let hub = node.open_hub_list().into_iter().find(|it| scope.includes(it.name()))?;
+    let lease = hub.lease().borrow().clone();
+    lease.filter(|it| !it.is_every_sites()).map(|it| it.owner)
+}
+
+/// Whether a service's hub has an instance or entity that some worker has run.
+pub(super) async fn has_done_work(node: &Node, scope: &Scope) -> Result<bool, Unavailable> {
+    let Some(hub) = node.open_hub_list().into_iter().find(|it| scope.includes(it.name())) else {
+        return Ok(false);
+    };
+    let entities =
+        lists::entities(&hub, &EntitiesFilter::default(), Place::default(), 1, States::Left).await?;
+    Ok(!entities.items.is_empty() || has_run(node, scope, None).await?)
+}
+
+/// Whether the named orchestration, or any, has ever had a worker, unlike one with a mistyped name.
+async fn has_run(node: &Node, scope: &Scope, name: Option<&str>) -> Result<bool, Unavailable> {
     let Some(hub) = node.open_hub_list().into_iter().find(|it| scope.includes(it.name())) else {
         return Ok(false);
     };
     let mut search = Search::by_status(|status, _| status != StatusName::Pending);
-    search.attributes.name = Some(name.to_owned());
+    search.attributes.name = name.map(str::to_owned);
     let mut next = Some(Place::default());
     while let Some(from) = next {
         let (0, rest) = Box::pin(lists::count(&hub, &search, from)).await? else { return Ok(true) };

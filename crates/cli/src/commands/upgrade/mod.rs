@@ -27,7 +27,13 @@ pub(crate) enum Upgrade {
     /// Stop no further process until the upgrade is resumed
     Pause(Target),
     /// Continue a paused upgrade or rollback
-    Resume(Followed),
+    Resume {
+        #[command(flatten)]
+        followed: Followed,
+        /// Let a service's new version pass without having done any work
+        #[arg(long)]
+        allow_idle: bool,
+    },
     /// Return to the previous version, one upgrade domain at a time
     Rollback(Followed),
     /// End an upgrade that can neither finish nor roll back
@@ -79,6 +85,7 @@ const FIELDS: &[Column<api::UpgradeStatus>] = &[
 impl Upgrade {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
+        let allow_idle = matches!(self, Self::Resume { allow_idle: true, .. }).then_some(true);
         let (action, Followed { target, no_wait, erase_volatile }) = match self {
             Self::Status { id: None } => return show_status(api::show_upgrade(), global).await,
             Self::Status { id: Some(id) } => {
@@ -93,7 +100,7 @@ impl Upgrade {
             Self::Pause(target) => {
                 (UpgradeAction::Pause, Followed { target, no_wait: true, erase_volatile: false })
             }
-            Self::Resume(followed) => (UpgradeAction::Resume, followed),
+            Self::Resume { followed, .. } => (UpgradeAction::Resume, followed),
             Self::Rollback(followed) => (UpgradeAction::Rollback, followed),
             Self::Abort { target, consent } => {
                 consent.check("abort the upgrade, which leaves nodes on mixed binaries or reverts a whole service at once")?;
@@ -104,6 +111,7 @@ impl Upgrade {
             action,
             upgrade: target.id,
             erase_volatile: erase_volatile.then_some(true),
+            allow_idle,
         };
         let request = match &target.service {
             Some(name) => api::control_service_upgrade(name, &body),

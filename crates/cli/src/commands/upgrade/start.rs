@@ -126,6 +126,9 @@ pub(crate) struct UpgradeService {
     /// Restarts tolerated for each upgraded instance [default: 1]
     #[arg(long, value_name = "N")]
     max_restarts: Option<u32>,
+    /// Let the new version pass without having done any work
+    #[arg(long)]
+    allow_idle: bool,
     #[command(flatten)]
     rollout: Rollout,
     #[command(flatten)]
@@ -134,8 +137,9 @@ pub(crate) struct UpgradeService {
 
 impl UpgradeService {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { name, max_restarts, rollout, definition } = self;
-        let policy = api::UpgradePolicy { max_restarts, ..rollout.policy() };
+        let Self { name, max_restarts, allow_idle, rollout, definition } = self;
+        let policy =
+            api::UpgradePolicy { max_restarts, allow_idle: allow_idle.then_some(true), ..rollout.policy() };
         let body =
             api::ServiceUpgradeRequest { run: definition.into_api(), policy, dry_run: rollout.dry_run };
         rollout.start(api::upgrade_service(&name, &body), global).await

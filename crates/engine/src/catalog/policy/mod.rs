@@ -12,7 +12,7 @@ use super::backup::{BACKUP_SINCE, ENCRYPTION_SINCE, TAKEOVER_SINCE};
 use super::drills::{DRILLS_SINCE, DrillStep};
 use super::recovery::RECOVERY_SINCE;
 use super::services::{ChangeService, RESOURCES_SINCE, SERVICES_SINCE};
-use super::upgrade::EVIDENCE_SINCE;
+use super::upgrade::{EVIDENCE_SINCE, NEEDS_WORK_SINCE};
 use super::{
     Command, CreateCredential, FENCES_SINCE, FOLLOW_WORKERS_SINCE, KEEPS_SITES_SINCE, LIMITS_SINCE, Lock,
     NodeState, REQUESTS_SINCE, RecordAuditEvent, Role, UNDELETE_DRAINED_SINCE, is_node_name,
@@ -162,9 +162,11 @@ impl Command {
             }
             Self::BeginUpgrade(it) => Policy::from(it.audit_text())
                 .needs(RESOURCES_SINCE, it.change.as_ref().is_some_and(ChangeService::uses_resources))
-                .needs(EVIDENCE_SINCE, it.upgrade.group != 0 || it.upgrade.baseline.workers.is_some()),
+                .needs(EVIDENCE_SINCE, it.upgrade.group != 0 || it.upgrade.baseline.workers.is_some())
+                .needs(NEEDS_WORK_SINCE, it.upgrade.progress.needs_work),
             Self::UpdateUpgrade(it) => Policy::of(Op::UpdateUpgrade, &it.id, &it.summary)
-                .needs(EVIDENCE_SINCE, !it.progress.unjudged.is_empty()),
+                .needs(EVIDENCE_SINCE, !it.progress.unjudged.is_empty())
+                .needs(NEEDS_WORK_SINCE, it.progress.needs_work),
             Self::ChangeDrills(it) => {
                 Policy::job_step(it.step.as_ref().and_then(DrillStep::audit_text), DRILLS_SINCE)
             }

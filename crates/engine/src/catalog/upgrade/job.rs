@@ -141,6 +141,7 @@ pub struct Tally {
 
 /// The state of the upgrade's state machine.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Progress {
     /// The direction or the outcome.
     #[prost(enumeration = "Phase", tag = "1")]
@@ -172,6 +173,9 @@ pub struct Progress {
     /// Nodes on which a service's new version has returned no result. Empty before [`super::EVIDENCE_SINCE`].
     #[prost(uint64, repeated, tag = "10")]
     pub unjudged: Vec<u64>,
+    /// The service's new version must succeed at some work. False before [`super::NEEDS_WORK_SINCE`].
+    #[prost(bool, tag = "11")]
+    pub needs_work: bool,
 }
 
 /// A node whose process is replaced.

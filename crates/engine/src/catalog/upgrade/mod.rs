@@ -16,6 +16,8 @@ use crate::rows::{Key, KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet
 pub const UPGRADES_SINCE: u32 = 5;
 /// First cluster version that stores a [`WorkerBaseline`] and queues the upgrades of a plan.
 pub const EVIDENCE_SINCE: u32 = 6;
+/// First cluster version that stores [`Progress::needs_work`].
+pub const NEEDS_WORK_SINCE: u32 = 7;
 /// The audit verb that holds the cluster version. It is stored, so it never changes.
 pub const HOLD_VERB: &str = AdminOp::HoldUpgrade.rules().verb;
 /// Earlier upgrades that are kept when one begins.

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use engine::catalog::services::Service;
-use node::worker_connections::{WorkCounts, WorkerConnection};
+use node::worker_connections::{WorkCounts, WorkEvent, WorkerConnection};
 use partition::dispatch::Queue;
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +61,7 @@ pub(crate) enum Owner {
 
 /// The work of one connection.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct ConnectionWork {
     pub(crate) owner: Owner,
     pub(crate) hub: String,
@@ -68,6 +69,9 @@ pub(crate) struct ConnectionWork {
     pub(crate) filter: Option<BTreeSet<String>>,
     pub(crate) item_bytes_max: u32,
     pub(crate) counts: WorkCounts,
+    /// It is an instance's, and all that it has run has succeeded, also before this attempt.
+    #[serde(default)]
+    pub(crate) is_proven: bool,
     /// Activity names by task; see [`node::worker_connections::Activities`].
     pub(crate) failed: Vec<(u64, String)>,
     pub(crate) running: Vec<(u64, String)>,
@@ -151,6 +155,11 @@ impl Tracked {
             work.succeeded.clone_from(&activities.succeeded);
             work.is_complete = !activities.is_incomplete;
         }
+        let has = |event: WorkEvent| connection.counts().map(|it| it[event as usize]) != [0; 3];
+        work.is_proven = matches!(self.owner, Owner::Instance { .. })
+            && has(WorkEvent::Succeeded)
+            && !has(WorkEvent::Failed)
+            && work.running.is_empty();
         work
     }
 }

@@ -105,3 +105,32 @@ fn another_workers_held_instance_does_not_count_against_a_service_without_filter
     // A violation would take precedence over this.
     until_reported(server, "upgrade status 1", "ship has not succeeded");
 }
+
+#[test]
+fn a_release_that_has_done_no_work_is_held_if_its_predecessor_did_some() {
+    let scratch = Scratch::new();
+    let server = &Server::start_with(&scratch.join("data"), HOSTING);
+    let upgrade =
+        |options: &str| server.outlast(&words(&format!("service upgrade app --observe 0s {options}")));
+    server.run_json(&words("hub create default --partitions 1"));
+    create_worker(server, "PART=all");
+    until_reported(server, "service logs app", "connected a worker");
+    upgrade("--env RELEASE=unused").succeeded();
+    server.run_json(&words("instance start greet --id first"));
+    poll(server, "instance show first", |it| it["status"] == "completed");
+    upgrade("--env RELEASE=trusted --allow-idle").succeeded();
+
+    // Its predecessor has done no work, but the one before has.
+    upgrade("--env RELEASE=idle --no-wait").succeeded();
+    until_reported(server, "upgrade status 3", "has done no work yet");
+    server.outlast(&words("upgrade resume --service app --allow-idle")).succeeded();
+    until_reported(server, "audit list", "upgrade 3 of service app may pass without having done any work");
+
+    upgrade("--env RELEASE=tested --no-wait").succeeded();
+    until_reported(server, "upgrade status 4", "has done no work yet");
+    server.run_json(&words("upgrade pause"));
+    server.run_json(&words("instance start greet --id second"));
+    poll(server, "instance show second", |it| it["output"] == "tested");
+    server.run_json(&words("upgrade resume --no-wait"));
+    ends_as(server, 4, "completed");
+}
