@@ -47,6 +47,8 @@ pub trait Host: Send + Sync {
     fn now(&self) -> Duration;
     /// A new random ID.
     fn fresh_id(&self) -> String;
+    /// Whether the text is a time that has no zone, which the API reads as UTC.
+    fn lacks_zone(&self, time: &str) -> bool;
     /// Whether users can sign in through an OIDC provider.
     fn offers_single_sign_on(&self) -> bool;
     /// The provider's sign-in page, for this OAuth state and PKCE verifier.

@@ -18,6 +18,7 @@ use hyper_util::service::TowerToHyperService;
 use ingress::auth::ClientConnection;
 use ingress::auth::loopback::is_forwarded;
 use runtime::oidc::{Provider, Providers};
+use runtime::values::time::Time;
 
 use super::{App, NodeApi, admission, guard};
 
@@ -101,6 +102,10 @@ impl explorer::Host for InProcessHost {
 
     fn fresh_id(&self) -> String {
         self.node.fresh_id()
+    }
+
+    fn lacks_zone(&self, time: &str) -> bool {
+        matches!(Time::parse(time), Ok(Time::AssumedUtc(_)))
     }
 
     fn offers_single_sign_on(&self) -> bool {

@@ -50,7 +50,7 @@ impl Invocation {
         let is_used = |name: &String| {
             hub::is_scoped(&path) || positional.iter().flatten().any(|it| it.eq_ignore_ascii_case(name))
         };
-        let mut notes = time::assumed_zones(root, &matches);
+        let mut notes = time::assumed_zones(command, own)?;
         notes.extend((path != typed_path).then(|| format!("note: running `outlast {path}`")));
         notes.extend(flag.filter(|it| !is_used(it)).map(|name| match &positional {
             Some(_) => format!("note: --hub {name} is ignored, because the arguments name another target"),

@@ -8,7 +8,7 @@ use api::ProblemBody;
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use crate::client::{Call, Result, decode, not_found};
+use crate::client::{Call, Result, decode, invalid, not_found};
 use crate::context::Context;
 use crate::params::Params;
 use crate::routes::Reply;
@@ -138,6 +138,11 @@ pub(crate) async fn apply(ctx: &Context<'_>, verb: &str, form: &Params) -> Resul
 async fn execute(ctx: &Context<'_>, action: &Action, form: &Params) -> Result<Outcome> {
     for field in action.fields.iter().filter(|it| matches!(it.input, Input::Target | Input::Argument)) {
         form.required(field.name)?;
+    }
+    // The pages show times in the browser's zone.
+    let (at, zone) = (form.get("at"), view::zone::name());
+    if zone != "UTC" && ctx.api.host.lacks_zone(at) {
+        return Err(invalid(format!("{at:?} has no time zone; write \"{at} {zone}\" or \"{at} UTC\"")));
     }
     let call = (action.call)(&ctx.hub, form)?.header("idempotency-key", form.optional("key"));
     Ok(decode(&ctx.api.send(call).await?).unwrap_or_default())
