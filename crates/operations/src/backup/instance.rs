@@ -25,6 +25,7 @@ use partition::payloads::{PayloadThresholds, part_of};
 use procedures::OperationError;
 use prost::Message as _;
 
+use super::purge_survey::{Ids, Selection, Survey};
 use super::{BackupService, RestorePoint, Selector, require_cluster_version};
 
 /// How long copied values wait for the import.
@@ -213,7 +214,7 @@ impl BackupService {
             request.check_id_is_free(&hub).await?;
             let point = match request.options.source.at {
                 Some(_) => self.restore_point(&request.selector).await?,
-                None => self.point_before_purge(&hub, &request).await?,
+                None => Box::pin(self.point_before_purge(&hub, &request, &meter)).await?,
             };
             let (archive, scratch, node) = (point.archive.clone(), self.scratch(), Arc::clone(&self.node));
             let work = async move || {
@@ -233,6 +234,7 @@ impl BackupService {
         &self,
         hub: &Hub,
         request: &InstanceRequest,
+        meter: &Arc<Meter>,
     ) -> Result<RestorePoint, OperationError> {
         let Some(purge) = hub.purges(Some(&request.id), 1).await?.pop() else {
             return Err(
@@ -254,6 +256,9 @@ impl BackupService {
             }
             point => point?,
         };
+        if request.selector.from.is_none() && request.selector.archive.is_none() {
+            Box::pin(self.check_last_purge(request, purge.at.into(), meter)).await?;
+        }
         // A cut can retreat, and entries can share a time. Either could omit the instance's last turn.
         let lineages = point.archive.lineage..=point.archive.lineage.max(point.descriptor.recovered_lineage);
         if lineages.contains(&purge.lineage) && request.selector.archive.is_none() {
@@ -261,5 +266,25 @@ impl BackupService {
             position.index = position.index.max(purge.index.saturating_sub(1));
         }
         Ok(point)
+    }
+
+    /// Purges by filter and by retention leave no record, so only the log shows whether the recorded one was the last.
+    async fn check_last_purge(
+        &self,
+        request: &InstanceRequest,
+        recorded: Timestamp,
+        meter: &Arc<Meter>,
+    ) -> Result<(), OperationError> {
+        let just_before = |at: Timestamp| at.minus(Duration::from_nanos(1));
+        let log = Box::pin(self.hub_log(&request.selector.hub, (None, None), meter)).await?;
+        let (spans, _) = Box::pin(log.kept_since(just_before(recorded))).await?;
+        let survey =
+            Survey::new(Selection { since: recorded, until: recorded, ids: Ids::One(request.id.clone()) });
+        let (survey, _) = Box::pin(log.read(&spans, None, survey)).await?;
+        let Some(last) = survey.of(&request.id).last().filter(|it| it.at > recorded) else { return Ok(()) };
+        Err(request.refused(&format!(
+            "it was purged again after its last recorded purge; for its last state, pass --at {}",
+            show_time(just_before(last.at))
+        )))
     }
 }

@@ -26,6 +26,7 @@ mod mounts;
 mod object_stores;
 mod preview;
 mod publish;
+mod purge_survey;
 mod purged;
 mod repair;
 mod replay;

@@ -1,4 +1,6 @@
 //! Undoes the purges of an interval: replays the archived log, and imports each instance as it was just before.
+//!
+//! An id can be purged more than once. A first pass therefore finds the purges, and the second imports only last states.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,15 +8,14 @@ use std::time::Duration;
 
 use api::{Omission, PurgedRestore, PurgedRestoreRequest, shell_word};
 use archive::show_time;
-use archive::stage::salvage::{self, LogScan};
+use archive::stage::salvage::LogScan;
 use archive::stage::{Meter, StagedTable};
 use bytes::Bytes;
 use engine::catalog::AdminOp;
 use engine::id::{EntityId, InstanceId};
-use engine::partition::command::{Command, MessageBody};
+use engine::partition::command::Command;
 use engine::partition::effect::Reply;
 use engine::partition::import::{self, Exported, ImportInstance, NotExportable};
-use engine::partition::view;
 use engine::payload::{self, Reference};
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
@@ -25,6 +26,7 @@ use prost::Message as _;
 use runtime::observe::codes;
 
 use super::instance::{staged_value, store_value};
+use super::purge_survey::{self, Ids, Seen, Selection, Survey};
 use super::replay::{Logged, Visitor, require_thawed};
 use super::{BackupService, require_cluster_version};
 
@@ -62,10 +64,15 @@ impl BackupService {
             let log = Box::pin(self.hub_log(&view.name, (None, None), &meter)).await?;
             let (spans, began) =
                 Box::pin(log.kept_since(request.since.minus(Duration::from_nanos(1)))).await?;
+            let ids = Ids::Prefix(request.options.prefix.clone());
+            let survey = Survey::new(Selection { since: request.since, until: request.until, ids });
             let (since, until, is_dry) =
                 (show_time(request.since), show_time(request.until), request.options.dry_run);
             if !is_dry {
                 require_thawed(&hub).await?;
+            }
+            let (survey, _) = Box::pin(log.read(&spans, None, survey)).await?;
+            if !is_dry {
                 let detail =
                     format!("those purged from {since} to {until} with prefix {:?}", request.options.prefix);
                 let event = audit_event(AdminOp::RestoreInstance, &view.name, &detail);
@@ -74,7 +81,7 @@ impl BackupService {
             let (end, has_retention) =
                 (Some(request.until), self.node.config().hubs.retention.of(&view.name).is_some());
             let receipt = PurgedRestore { since, until, ..PurgedRestore::default() };
-            let undo = Undo { request, hub, has_retention, batch: Vec::new(), bytes: 0, receipt };
+            let undo = Undo { request, survey, hub, has_retention, batch: Vec::new(), bytes: 0, receipt };
             let interrupted = |why: OperationError| {
                 let text =
                     format!("the restore stopped partway: {why}; repeat the command to restore the rest");
@@ -107,24 +114,31 @@ struct Purged {
     exported: Result<Exported, NotExportable>,
     values: Vec<(Reference, Vec<Bytes>)>,
     bytes: usize,
+    /// The instance has returned since, and a purge outside the request has removed it again.
+    is_outdated: bool,
 }
 
 impl Purged {
-    fn read(table: &mut StagedTable, id: InstanceId, at: Timestamp) -> Result<Self, archive::Error> {
+    fn read(table: &mut StagedTable, id: &InstanceId, at: Timestamp) -> Result<Self, archive::Error> {
         let exported = table.view(|rows| import::export(rows, id.as_str()))?;
-        let created = table.view(|rows| view::instance(rows, &id, false))?.map(|it| it.created);
+        let created = purge_survey::created(table, id)?;
         let encoded =
             ImportInstance { exported: exported.clone().ok(), ..ImportInstance::default() }.encode_to_vec();
         let mut values = Vec::new();
         for reference in payload::references(&encoded).collect::<BTreeSet<_>>() {
             values.push((reference, staged_value(table, reference)?));
         }
-        Ok(Self { id, at, created, exported, values, bytes: payload::whole_bytes(&encoded) })
+        let bytes = payload::whole_bytes(&encoded);
+        Ok(Self { id: id.clone(), at, created, exported, values, bytes, is_outdated: false })
     }
 }
 
 const NO_SNAPSHOT: &str = "its archive has no usable snapshot from before its purge; restore it by its id, with \
     --at and an earlier time from this list";
+
+const REUSED: &str = "its id was used and purged again, and only the last state of an id is restored";
+const OUTDATED: &str =
+    "it returned and was purged again, after the interval or by retention, so this is not its last state";
 
 enum Outcome {
     Restored,
@@ -134,6 +148,7 @@ enum Outcome {
 
 struct Undo {
     request: PurgedRequest,
+    survey: Survey,
     hub: Arc<Hub>,
     has_retention: bool,
     batch: Vec<Purged>,
@@ -141,64 +156,37 @@ struct Undo {
     receipt: PurgedRestore,
 }
 
-/// The ids that a command may purge. Retention purges by age, and never recursively.
-fn targets(command: Option<&Command>) -> Vec<&str> {
-    match command {
-        Some(Command::Purge(it)) if it.only.as_ref().is_none_or(|only| only.ended_for_seconds == 0) => {
-            vec![&it.instance]
-        }
-        Some(Command::DeleteEntity(it)) => vec![&it.entity],
-        Some(Command::ReceiveMessages(batch)) => {
-            Vec::from_iter(batch.messages.iter().filter_map(|message| {
-                if let Some(MessageBody::PurgeInstance(it)) = &message.body {
-                    Some(it.instance.as_str())
-                } else {
-                    None
-                }
-            }))
-        }
-        Some(_) | None => Vec::new(),
-    }
-}
-
 impl Visitor for Undo {
     fn visit<'a>(
         &'a mut self,
-        Logged { id: position, entry, .. }: Logged<'a>,
+        logged: Logged<'a>,
         scan: &'a mut LogScan<'_>,
     ) -> LocalBoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
-            let (at, prefix) = (Timestamp::from(entry.at), &self.request.options.prefix);
-            let (mut ids, mut found) = (targets(entry.command.as_ref()), Vec::new());
-            ids.retain(|id| {
-                at >= self.request.since
-                    && id.starts_with(prefix)
-                    && id.starts_with('@') == prefix.starts_with('@')
-            });
-            let mut unknown = Vec::new();
-            for id in ids.into_iter().filter_map(super::replay::instance_or_entity) {
-                match scan.state_before(position) {
-                    Some(table) => found.push(Purged::read(table, id, at)?),
-                    None => unknown.push(id),
+            let at = Timestamp::from(logged.entry.at);
+            let is_wanted = |id: &str| self.survey.selection.includes(&logged, id);
+            let found =
+                purge_survey::apply(&logged, scan, is_wanted, |table, id| Purged::read(table, id, at))?;
+            for (id, purged) in found {
+                let Some(mut purged) = purged else {
+                    self.count(&id, None, &Outcome::Failed(NO_SNAPSHOT));
+                    continue;
+                };
+                let later = self.survey.after(&id, &logged);
+                let is_same = |it: &Seen| it.created.is_some() && it.created == purged.created;
+                if later.iter().any(|it| it.is_selected && is_same(it)) {
+                    continue;
                 }
-            }
-            if scan.apply(position, &entry)? != salvage::Outcome::NoEffect {
-                unknown.iter().for_each(|id| self.count(id, None, &Outcome::Failed(NO_SNAPSHOT)));
-            }
-            let Some(table) = &mut scan.table else { return Ok(()) };
-            let absent = Err(NotExportable::NotFound);
-            for purged in found {
-                if purged.exported != absent
-                    && table.view(|rows| import::export(rows, purged.id.as_str()))? == absent
-                {
-                    // Of two instances with one id, the first is restored.
-                    let is_repeat = self.batch.iter().any(|it| it.id == purged.id);
-                    if is_repeat || self.batch.len() >= BATCH_MAX || self.bytes >= BATCH_BYTES_MAX {
-                        self.flush().await?;
-                    }
-                    self.bytes += purged.bytes;
-                    self.batch.push(purged);
+                if later.iter().any(|it| it.is_selected) {
+                    self.count(&id, Some(at), &Outcome::Failed(REUSED));
+                    continue;
                 }
+                purged.is_outdated = later.iter().any(|it| it.created.is_none() || is_same(it));
+                if self.batch.len() >= BATCH_MAX || self.bytes >= BATCH_BYTES_MAX {
+                    self.flush().await?;
+                }
+                self.bytes += purged.bytes;
+                self.batch.push(purged);
             }
             Ok(())
         })
@@ -230,6 +218,9 @@ impl Undo {
         };
         if let Some(is_same) = is_same {
             return Ok(if is_same { Outcome::Present } else { Outcome::Failed("its id is in use again") });
+        }
+        if purged.is_outdated {
+            return Ok(Outcome::Failed(OUTDATED));
         }
         if let Exported::Instance(instance) = &mut exported {
             // Otherwise retention could purge it again at once.

@@ -36,6 +36,11 @@ pub(in crate::backup) struct Logged<'a> {
 
 /// Receives the commands of each partition in order, on a thread that may block.
 pub(in crate::backup) trait Visitor: Send + 'static {
+    /// Whether it needs this partition of an archive. The coverage of a read that skips some means nothing.
+    fn reads(&self, _partition: u32, _partitions: u32) -> bool {
+        true
+    }
+
     /// Must apply the command to `scan`.
     fn visit<'a>(
         &'a mut self,

@@ -86,7 +86,8 @@ impl SpanReader {
             ends.before_restart.extend(self.recorded_restart(start, end));
         }
         let range = |partition| (span.after.of(partition), span.through.of(partition));
-        let partitions = Vec::from_iter((0..archive.partitions).filter(|it| range(*it).0 < range(*it).1));
+        let mut partitions = Vec::from_iter((0..archive.partitions).filter(|it| range(*it).0 < range(*it).1));
+        partitions.retain(|it| visitor.reads(*it, archive.partitions));
         let file = (&scratch.disk, scratch.path.as_path());
         for some in partitions.chunks(OPEN_SCANS_MAX) {
             let opening = some.iter().map(|it| LogScan::open((archive, *it), range(*it), file, &self.meter));

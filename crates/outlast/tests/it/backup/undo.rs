@@ -83,6 +83,30 @@ fn one_command_undoes_a_bulk_purge_and_overwrites_nothing() {
 }
 
 #[test]
+fn an_undo_restores_the_last_state_or_nothing() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    let _worker = worker(&server);
+    orders(&server, "instance start order --id a");
+    server.poll_json(&words("--hub orders instance show a"), |it| it["custom_status"] == "waiting");
+    orders(&server, "instance terminate a --yes");
+    orders(&server, "instance wait a");
+    orders(&server, "instance purge a --yes");
+    let (undo, between) =
+        (format!("instance restore --purged-since {first} --yes"), create(&server, "orders"));
+    orders(&server, &undo);
+    orders(&server, "instance rewind a --to 1 --yes");
+    orders(&server, r#"instance raise a paid --data "cash""#);
+    assert_eq!(orders(&server, "instance wait a")["status"], "completed");
+    orders(&server, "instance purge --status completed --yes");
+
+    refused(&server, &format!("--hub orders {undo} --purged-until {between}"), "not its last state");
+    refused(&server, "--hub orders instance restore a --yes", "it was purged again");
+    let receipt = orders(&server, &undo);
+    assert_eq!(json!([receipt["purged"], receipt["restored"]]), json!([1, 1]));
+    assert_eq!(orders(&server, "instance show a")["status"], "completed");
+}
+
+#[test]
 fn a_deleted_entity_returns_but_overwrites_nothing_unasked() {
     let BackedUp { server, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
     let _worker = worker(&server);
