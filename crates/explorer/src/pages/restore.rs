@@ -14,6 +14,9 @@ use crate::shell::CommandLine;
 use crate::view::format::{bytes, exact, millis, number, sentence};
 use crate::view::{self, Page, Tone, fact};
 
+/// The refusal of a plan whose hub has changed since its preview.
+const PLAN_OUTDATED: &str = "OL-6240";
+
 pub(super) fn badge(state: RestoreState) -> Markup {
     match state {
         RestoreState::Staging => view::badge(Tone::Active, "Restoring"),
@@ -47,7 +50,16 @@ pub(crate) async fn task(ctx: &Context<'_>, refusal: Option<&ProblemBody>) -> Re
     };
     let body = html! {
         @if let Some(refusal) = refusal { (view::problem(refusal)) }
-        @if let Some(plan) = &result.plan { (confirmation(ctx, plan)) }
+        @if let Some(plan) = &result.plan {
+            @if refusal.is_some_and(|it| it.code == PLAN_OUTDATED) {
+                @for it in &plan.hubs {
+                    @let again = [("verb", "hub restore"), ("hub", it.hub.as_str())];
+                    a.button href=(url("action", &again)) { "Preview again" }
+                }
+            } @else {
+                (confirmation(ctx, plan))
+            }
+        }
         @if let Some(point) = &result.point {
             @let verified = point.instances.map(|count| format!("Instances verified: {}", number(count)));
             (view::notice(

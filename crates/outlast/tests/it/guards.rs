@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::backup::{file_url, refused, run, start, words};
 use crate::scratch::Scratch;
 use crate::server::Server;
+use crate::until::until;
 
 const LOCKED: &str = "OL-2080";
 const NEEDS_APPROVAL: &str = "OL-2083";
@@ -100,15 +101,62 @@ fn reducing_a_backup_or_replacing_histories_waits_for_a_second_person() {
     assert_eq!(run(&server, "approval list")["approvals"].as_array().map(Vec::len), Some(attempts.len()));
 }
 
-/// Registers a drill without running it.
-fn begin_drill(server: &Server, hub: &str, store: &str) {
-    let body = json!({ "kind": "restore", "hub": hub, "store": store }).to_string();
-    let head = "POST /api/v1/drills HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json";
+/// Calls the admin API, with a token if one is given. Returns the response's JSON, or null if it has none.
+fn call(server: &Server, token: Option<&str>, line: &str, body: Option<Value>) -> Value {
+    let body = body.map(|it| it.to_string()).unwrap_or_default();
+    let credential = token.map(|it| format!("Authorization: Bearer {it}\r\n")).unwrap_or_default();
+    let head = format!("{line} HTTP/1.0\r\nHost: localhost\r\n{credential}Content-Type: application/json");
     let mut stream = TcpStream::connect(server.http().trim_start_matches("http://")).expect("it listens");
     write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("it reads");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("it responds");
-    assert!(response.contains("\"running\""), "{response}");
+    serde_json::from_str(response.split_once("\r\n\r\n").expect("it has a head").1).unwrap_or_default()
+}
+
+#[test]
+fn a_restore_whose_hub_changed_while_it_waited_for_approval_needs_a_new_preview() {
+    let scratch = Scratch::new();
+    let server = backed_up(&scratch, &file_url(&scratch.join("store")));
+    let [ann, bob] = ["ann", "bob"].map(|name| {
+        let created =
+            run(&server, &format!("credential create {name} --role operator --role recovery-admin"));
+        created["token"].as_str().expect("a token").to_owned()
+    });
+    run(&server, &plan(&server, &scratch, "second_person = true"));
+    let by_ann = |line: &str, body| call(&server, Some(ann.as_str()), line, body);
+    let preview = || {
+        let hubs = json!({ "hubs": [{ "hub": "orders", "replace": true }] });
+        let task = by_ann("POST /api/v1/restore-plans/hubs", Some(hubs));
+        let id = task["id"].as_str().unwrap_or_else(|| panic!("no task: {task}"));
+        until(|| {
+            let task = by_ann(&format!("GET /api/v1/backup/tasks/{id}"), None);
+            if task["result"].is_object() { Ok(json!({ "plan": id })) } else { Err(task.to_string()) }
+        })
+    };
+    let begin = |plan: &Value| by_ann("POST /api/v1/restores", Some(plan.clone()));
+    let first = preview();
+    assert_eq!(begin(&first)["code"], NEEDS_APPROVAL);
+    let start = |id: &str| {
+        let started =
+            by_ann("POST /api/v1/hubs/orders/instances", Some(json!({ "name": "order", "id": id })));
+        assert_eq!(started["id"], id, "{started}");
+    };
+    start("order-2");
+    call(&server, Some(bob.as_str()), "POST /api/v1/approvals/1", None);
+    assert_eq!(begin(&first)["code"], "OL-6240");
+
+    // The approval covers the new plan, which a busy hub does not hold up.
+    let second = preview();
+    start("order-3");
+    let begun = begin(&second);
+    assert_eq!(begun["restores"][0]["hub"], "orders", "{begun}");
+}
+
+/// Registers a drill without running it.
+fn begin_drill(server: &Server, hub: &str, store: &str) {
+    let body = json!({ "kind": "restore", "hub": hub, "store": store });
+    let drill = call(server, None, "POST /api/v1/drills", Some(body)).to_string();
+    assert!(drill.contains("\"running\""), "{drill}");
 }
 
 #[test]

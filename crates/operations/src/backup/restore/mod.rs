@@ -1,5 +1,6 @@
 //! Restores hubs and clusters: `plan` chooses a cut and a founder, the catalog stores the job, and `runner` executes it.
 
+mod baseline;
 mod cluster;
 mod pause;
 mod plan;

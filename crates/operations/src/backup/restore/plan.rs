@@ -49,6 +49,8 @@ pub struct RestorePlan {
     pub warnings: Vec<String>,
     /// Whether too few nodes can hold the hub's minimum of replicas.
     pub lacks_nodes: bool,
+    /// The hub that it replaces, as the operator has reviewed it.
+    pub(super) baseline: Option<super::baseline::Baseline>,
 }
 
 impl BackupService {
@@ -122,7 +124,7 @@ impl BackupService {
             ..RestoreJob::default()
         };
         let shortage = replica_warning(&job.hub, &layout).filter(|_| self.node.is_one_of_several());
-        let mut plan = RestorePlan { point, job, warnings, lacks_nodes: shortage.is_some() };
+        let mut plan = RestorePlan { point, job, warnings, lacks_nodes: shortage.is_some(), baseline: None };
         plan.warnings.extend(shortage);
         Box::pin(self.apply_purpose(&mut plan, purpose, &layout, &backups)).await?;
         Ok(plan)

@@ -15,6 +15,7 @@ use node::HubError;
 use procedures::OperationError;
 use runtime::observe::{codes, rfc3339};
 
+use super::baseline::Baseline;
 use super::{ClusterPlan, ClusterRequest, Purpose, RestorePlan, Target};
 use crate::backup::{BackupService, RestorePoint, Selector, TaskOutput, report};
 
@@ -95,6 +96,9 @@ impl BackupService {
             for ((selector, target), point) in hubs.iter().zip(points) {
                 let mut plan = Box::pin(self.plan_restore(point, target, selector.at, purpose)).await?;
                 plan.job.requested.extend(relative.as_ref().map(|text| format!(" ({text})")));
+                if plan.job.replaces != 0 {
+                    plan.baseline = Some(Baseline::take(&self.node, &plan.job.hub.name).await?);
+                }
                 plans.push(plan);
             }
             let mut shown = describe(&plans);
@@ -109,6 +113,7 @@ impl BackupService {
                     );
                 }
             }
+            self.finish_review(&mut plans, &by).await?;
             Ok(output(shown, Prepared::Hubs(plans)))
         })
     }
@@ -197,19 +202,18 @@ impl BackupService {
         Box::pin(async move {
             let mut jobs = self.node.catalog().backups().await?.restores;
             jobs.retain(|job| plans.iter().any(|plan| plan.job.hub.key == job.hub.key));
-            let (needs_approval, approvals) = (
-                self.node.catalog().cluster_settings().await?.needs_approval,
-                self.replacement_approvals(by).await?,
-            );
-            let is_cleared = |plan: &&RestorePlan| {
-                let (_, on, detail) = plan.job.audit_text();
-                let covers = |it: &Approval| it.on == on && it.detail == detail && !it.approved_by.is_empty();
-                !needs_approval || plan.job.replaces == 0 || approvals.iter().any(covers)
-            };
-            let (cleared, unapproved): (Vec<_>, Vec<_>) = plans
-                .iter()
-                .filter(|plan| jobs.iter().all(|job| job.hub.key != plan.job.hub.key))
-                .partition(is_cleared);
+            let (mut cleared, mut unapproved) = (Vec::new(), Vec::new());
+            for plan in plans.iter().filter(|plan| jobs.iter().all(|job| job.hub.key != plan.job.hub.key)) {
+                if self.lacks_approval(plan, by).await? {
+                    unapproved.push(plan);
+                    continue;
+                }
+                if let Some(baseline) = &plan.baseline {
+                    let checked = baseline.check(&self.node, &plan.job.hub.name).await;
+                    checked.map_err(|error| after_starting(&jobs, error))?;
+                }
+                cleared.push(plan);
+            }
             // The catalog records a request for approval when it refuses a restore.
             let mut refusal = None;
             for plan in unapproved {
@@ -226,6 +230,26 @@ impl BackupService {
             }
             Ok(jobs)
         })
+    }
+
+    async fn lacks_approval(&self, plan: &RestorePlan, by: &str) -> Result<bool, OperationError> {
+        if plan.job.replaces == 0 || !self.node.catalog().cluster_settings().await?.needs_approval {
+            return Ok(false);
+        }
+        let (_, on, detail) = plan.job.audit_text();
+        let covers = |it: &Approval| it.on == on && it.detail == detail && !it.approved_by.is_empty();
+        Ok(!self.replacement_approvals(by).await?.iter().any(covers))
+    }
+
+    /// A plan that must wait for approval gets no grace. The approval outlasts a refusal, so the next plan does.
+    async fn finish_review(&self, plans: &mut [RestorePlan], by: &str) -> Result<(), OperationError> {
+        for plan in plans {
+            let must_wait = self.lacks_approval(plan, by).await?;
+            if let Some(baseline) = plan.baseline.as_mut().filter(|_| !must_wait) {
+                baseline.begin_grace(&self.node);
+            }
+        }
+        Ok(())
     }
 
     async fn replacement_approvals(&self, by: &str) -> Result<Vec<Approval>, HubError> {

@@ -81,4 +81,9 @@ super::codes! { LINK_CODES
         "They are separate hubs. Both accept writes, and neither sees the other's instances."
         "Send all clients and workers to one of them, and delete the other. The message has the command that restores the other's data here."
     }
+    Error RESTORE_PLAN_OUTDATED "OL-6240" "restore needs a new preview" {
+        "The task hub changed while a restore that replaces it waited for approval or confirmation, so the restore may lose more than its preview shows."
+        "Nothing was changed, and an approval is still valid."
+        "Preview the same restore again, and confirm it within a minute. For more time, first run `outlast hub freeze`."
+    }
 }
