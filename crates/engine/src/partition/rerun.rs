@@ -3,7 +3,10 @@
 //! For replacing an instance by a start with the same id, see
 //! [`crate::partition::command::ReusePolicy`].
 
+use crate::event::{EventKind, HistoryEvent};
 use crate::partition::command::{Redelivery, RequestId, StartChild};
+use crate::partition::view::InstanceView;
+use crate::time::Timestamp;
 
 /// First cluster version with resets, rewind previews, events kept for failed instances and recursive restarts.
 pub const RESET_SINCE: u32 = 6;
@@ -23,6 +26,17 @@ pub struct Restart {
     /// Terminates its running descendants, whose ids the new run may need. From cluster version 6.
     #[prost(bool, tag = "4")]
     pub recursive: bool,
+}
+
+impl InstanceView {
+    /// Whether the instance has continued as new, which replaced its input. Only the start and rewind events of its
+    /// history matter: a rewind also begins an execution, but keeps the start event and its time.
+    pub fn has_continued<'a>(&self, mut events: impl Iterator<Item = &'a HistoryEvent> + Clone) -> bool {
+        let started = events.clone().find(|it| matches!(it.kind, Some(EventKind::ExecutionStarted(_))));
+        let was_rewound = events.any(|it| matches!(it.kind, Some(EventKind::ExecutionRewound(_))));
+        started.is_some_and(|it| it.timestamp.map(Timestamp::from) != Some(self.created))
+            || (!was_rewound && self.first_execution.is_some())
+    }
 }
 
 /// Resumes a failed instance by removing the failed steps from its history, so that they run again.

@@ -52,6 +52,9 @@ pub(crate) fn preview(machine: &mut Machine, words: &Words) -> String {
         .chain(preview.unlocked.iter().map(|it| format!("unlocks {it}\n")))
         .chain(gaps.iter().map(|it| format!("gap: {it}\n")))
         .chain(preview.reordered.iter().map(|it| format!("may reorder {it}\n")))
+        .chain(
+            preview.ambiguous.iter().map(|it| format!("may have caught {:?}; ends at {}\n", it.name, it.end)),
+        )
         .chain(preview.only_replays.then(|| "only replays\n".to_owned()))
         .collect()
 }

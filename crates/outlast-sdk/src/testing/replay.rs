@@ -47,7 +47,9 @@ const SERVERS_FAILURES: [&str; 4] = ["InvalidAction", "LimitExceeded", "NotSuppo
 /// # Errors
 /// The history cannot be parsed, or the code diverges from it. The failure describes the first difference.
 pub fn replay<O: OrchestrationCode>(orchestration: O, history: &str) -> Result<(), Failure> {
-    let (end, past): (Vec<_>, Vec<_>) = history::read(history)?.into_iter().partition(is_end);
+    let mut past = history::read(history)?;
+    // The code never saw the results that follow the end.
+    let end = past.split_off(past.iter().position(is_end).unwrap_or(past.len()));
     let started = past.iter().find_map(|event| match &event.event_type {
         Some(Event::ExecutionStarted(started)) => Some(started.clone()),
         _ => None,

@@ -6,6 +6,7 @@
 use crate::event::{EventKind, TaskFailed, encode};
 use crate::mutants;
 use crate::partition::apply::event;
+use crate::partition::apply::rewind::in_flight;
 use crate::partition::command::{CompleteActivities, CompleteActivity, Moment};
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::state::State;
@@ -66,7 +67,16 @@ fn settle(state: &mut State, recorded: &mut Option<Recorded>, command: &Complete
         Some(_) | None => None,
     };
     let Some(Recorded { instance, changed }) = current else {
-        return if state.close_detached_activity(task)? { Ok(Reply::Done) } else { stale };
+        if state.close_detached_activity(task)? {
+            return Ok(Reply::Done);
+        }
+        if let Some(found) = recorded.as_mut()
+            && in_flight::on_result(state, &mut found.instance, command)?
+        {
+            found.changed = true;
+            return Ok(Reply::Done);
+        }
+        return stale;
     };
     match state.activity(instance, task)? {
         Some(row) => {

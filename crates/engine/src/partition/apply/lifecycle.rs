@@ -7,6 +7,7 @@ use crate::event::{
 use crate::id::InstanceId;
 use crate::partition::apply::entities::asking;
 use crate::partition::apply::event;
+use crate::partition::apply::rewind::in_flight;
 use crate::partition::command::{ChildEnded, ForgetChild, MessageBody, Moment, Parent, RESET_SINCE};
 use crate::partition::effect::Effect;
 use crate::partition::feed::Lifecycle;
@@ -139,6 +140,7 @@ pub(super) fn end(
     }
     addition.push_hidden(&event(state.at, EventKind::ExecutionCompleted(completed)));
     state.append_history(instance, addition)?;
+    in_flight::on_end(state, instance)?;
     state.set_value(instance, Value::Output, output.clone())?;
     state.set_failure(instance, failure.clone())?;
     state.list_finished(&instance.id, state.at, instance.status().shown());

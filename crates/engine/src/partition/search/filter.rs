@@ -104,6 +104,11 @@ impl Search {
         self.with_failures || self.cause.is_some()
     }
 
+    /// Whether [`Self::matches`] needs a view with values.
+    pub fn reads_values(&self) -> bool {
+        self.cause.is_some() || self.attributes.custom_status.is_some()
+    }
+
     /// Matches the instances for which `is_wanted(status, is_stuck)` holds. Held instances count as stuck.
     pub fn by_status(is_wanted: impl Fn(StatusName, bool) -> bool) -> Self {
         let select = |all: &[StatusName], is_stuck| -> Vec<i32> {

@@ -101,6 +101,9 @@ pub(crate) struct InstanceRow {
     /// Task ids of the activities that an imported instance schedules when it is resumed.
     #[prost(int32, repeated, tag = "35")]
     pub(crate) deferred_activities: Vec<i32>,
+    /// Task ids of the activities that were open when the instance failed, and have not succeeded since.
+    #[prost(int32, repeated, tag = "70")]
+    pub(crate) in_flight: Vec<i32>,
     /// Why the last result for the due turn was discarded. Invariant: set only while a turn is due.
     #[prost(string, optional, tag = "60")]
     pub(crate) hold: Option<Text>,
@@ -346,6 +349,7 @@ impl State<'_> {
         row.open_timers = 0;
         row.open_calls = 0;
         row.section = None;
+        row.in_flight = Vec::new();
         row.children = 0;
         row.passed_on = false;
         row.hold = None;

@@ -14,6 +14,9 @@ use crate::event::FailureDetails;
 /// The errors of a join in Java, JavaScript and .NET, which need not quote the failed steps.
 const JOIN_ERRORS: [&str; 3] = ["CompositeTaskFailedException", "AggregateError", "AggregateException"];
 
+/// The errors with which SDKs pass the failure of a step to the code.
+const STEP_ERRORS: [&str; 3] = ["TaskFailedError", "TaskFailedException", "FunctionFailedException"];
+
 /// The SDKs' reports of non-determinism, which survive wrapping. Changing either list needs a new cluster version.
 const MISMATCH_TEXTS: [&str; 3] = [
     " previous execution called ",
@@ -89,4 +92,22 @@ pub(super) fn is_non_deterministic(history: &History) -> bool {
     own.is_some_and(has_mismatch_type)
         || (stems_from_non_determinism(own)
             && !of_steps.any(|(_, event)| stems_from_non_determinism(failure(event))))
+}
+
+/// The first of these failed steps, unless the orchestration's own error points to one of them. Code that catches a
+/// failure and throws in the same turn leaves no other trace. Only previews use this, so it may change at any time.
+///
+/// Inner failures prove nothing: Python attaches the handled exception to every error in its handler.
+pub(super) fn maybe_caught<'a>(history: &History, retried: &[&'a Step]) -> Option<&'a Step> {
+    let own = own_failure(history)?;
+    let failures = retried.iter().filter_map(|step| failure(&history.get(step.answered?)?.1));
+    // Durable Functions puts the function's name first, and omits it when it quotes the message.
+    let messages =
+        failures.map(|it| it.error_message.split_once("' failed: ").map_or(&*it.error_message, |it| it.1));
+    let quotes: Vec<String> = messages.map(|it| it.chars().take(QUOTED_CHARS).collect()).collect();
+    let quotes = quotes.iter().filter(|it| !it.is_empty()).map(|it| (it.as_str(), 0)).collect();
+    let is_explained = JOIN_ERRORS.iter().chain(&STEP_ERRORS).any(|name| own.error_type.ends_with(name))
+        || stems_from_non_determinism(Some(own))
+        || first_quoted([own.error_message.as_str()].into_iter(), quotes).is_some();
+    retried.first().copied().filter(|_| !is_explained)
 }

@@ -21,6 +21,7 @@ use crate::partition::state::history::Audience;
 use crate::partition::state::instances::Instance;
 use crate::partition::state::payloads::put_in_place;
 use crate::partition::state::status::Status;
+use crate::partition::view::bare;
 use crate::payload::whole_bytes;
 use crate::rows::{Loaded, Needs, WorkingSet};
 use crate::time::Timestamp;
@@ -71,7 +72,7 @@ pub fn received(rows: &WorkingSet, child: &Child) -> Result<Received, Needs> {
     };
     let mut history = state.whole_history(&instance)?;
     history.extend(inbox.into_iter().map(|event| (Audience::All, event)));
-    if has_continued(&instance, &history) {
+    if bare(&instance).has_continued(history.iter().map(|(_, event)| event)) {
         return Ok(Received::gap(format!("{id:?} has continued as new")));
     }
     let reading = read(&history, &[], FinalTimers::default(), RESET_SINCE);
@@ -85,15 +86,6 @@ pub fn received(rows: &WorkingSet, child: &Child) -> Result<Received, Needs> {
     let accepts_events = !matches!(instance.status(), Status::Completed(_) | Status::Terminated(_));
     record.unread = accepts_events.then_some(unread);
     discarded(&state, &instance, &history, 0, record)
-}
-
-/// A rewind also begins an execution, but keeps the start event and its time.
-fn has_continued(instance: &Instance, history: &History) -> bool {
-    let events = || history.iter().map(|(_, event)| event);
-    let started = events().find(|it| matches!(it.kind, Some(EventKind::ExecutionStarted(_))));
-    let was_rewound = events().any(|it| matches!(it.kind, Some(EventKind::ExecutionRewound(_))));
-    started.is_some_and(|it| it.timestamp != instance.row.created)
-        || (!was_rewound && instance.first_execution() != instance.row.execution.as_str())
 }
 
 /// Adds the children and sent events from position `cut` on to the instance's record.

@@ -8,6 +8,7 @@ mod causes;
 pub(super) mod children;
 pub mod descendants;
 mod final_timers;
+pub(super) mod in_flight;
 mod plan;
 pub mod preview;
 pub(super) mod redelivery;

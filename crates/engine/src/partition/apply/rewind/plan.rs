@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::causes::is_non_deterministic;
+use super::in_flight;
 use super::preview::{Blocked, Fate, Obstacle};
 use super::redelivery::Arrivals;
 use super::reset::{self, Point};
@@ -97,6 +98,8 @@ impl Plan {
     pub(super) fn keep(&mut self, at: usize, (audience, event): (Audience, HistoryEvent)) {
         if audience == Audience::People && matches!(event.kind, Some(EventKind::EventRaised(_))) {
             self.deliver(at, event);
+        } else if in_flight::is_kept(audience, &event) {
+            self.inbox.push(event);
         } else {
             self.history.push((audience, event));
         }

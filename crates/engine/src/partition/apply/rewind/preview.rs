@@ -1,9 +1,13 @@
 //! Describes what a rewind or reset would do. The types are also their encoding between nodes.
 
+use super::causes::maybe_caught;
 use super::descendants::{Received, discarded};
+use super::final_timers::FinalTimers;
 use super::plan::Plan;
+use super::unfail::{History, Role, StepStatus, read, role};
 use crate::event::{EventKind, HistoryEvent};
 use crate::id::LogId;
+use crate::limits::RESET_DESCENDANTS_MAX;
 use crate::partition::command::{RESET_SINCE, Rewind};
 use crate::partition::effect::Refusal;
 use crate::partition::state::State;
@@ -49,6 +53,23 @@ pub struct Preview {
     /// Events that an earlier reset still withholds.
     #[prost(uint64, tag = "11")]
     pub withheld: u64,
+    /// Set if the code may have caught the failures that are retried.
+    #[prost(message, optional, tag = "12")]
+    pub ambiguous: Option<Ambiguous>,
+    /// The ids of the children that would be awaited again, including those that `steps` omits.
+    #[prost(string, repeated, tag = "13")]
+    pub awaited: Vec<String>,
+}
+
+/// A retried failure to which the orchestration's own error does not point.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Ambiguous {
+    /// The step's name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The number of the event that ended the instance. A reset to it keeps the failure.
+    #[prost(uint64, tag = "2")]
+    pub end: u64,
 }
 
 /// An affected step or external event.
@@ -183,6 +204,17 @@ pub fn preview(rows: &WorkingSet, command: &Rewind) -> Result<Preview, Needs> {
     let row = &instance.row;
     Ok(Preview {
         blocked: None,
+        ambiguous: if command.to.is_some() || command.all_failures {
+            None
+        } else {
+            ambiguous(&history, &plan)
+        },
+        awaited: plan
+            .awaited
+            .values()
+            .take(RESET_DESCENDANTS_MAX)
+            .map(|(_, it)| it.instance_id.clone())
+            .collect(),
         discarded: discarded.transpose()?.map(Box::new),
         reordered: plan.reordered,
         withheld,
@@ -199,6 +231,17 @@ pub fn preview(rows: &WorkingSet, command: &Rewind) -> Result<Preview, Needs> {
         relocked: plan.section.map(|it| it.request.lock_set).unwrap_or_default(),
         only_replays: !retries && command.to.is_none(),
     })
+}
+
+fn ambiguous(history: &History, plan: &Plan) -> Option<Ambiguous> {
+    let reading = read(history, &[], FinalTimers::default(), RESET_SINCE);
+    let retried = reading.steps.iter().filter(|step| {
+        matches!(step.standing, StepStatus::Failed { .. })
+            && plan.fates.get(&step.asked).is_some_and(|fate| *fate <= Fate::Continues)
+    });
+    let step = maybe_caught(history, &Vec::from_iter(retried))?;
+    let end = history.iter().rposition(|(_, event)| matches!(role(event), Role::Ends(_)))?;
+    Some(Ambiguous { name: describe(&history.get(step.asked)?.1).1.to_owned(), end: end as u64 + 1 })
 }
 
 /// The kind, name and target of an action or external event.

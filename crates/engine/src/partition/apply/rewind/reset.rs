@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::causes::stems_from_non_determinism;
 use super::final_timers::FinalTimers;
+use super::in_flight;
 use super::plan::Plan;
 use super::preview::{Blocked, Fate, Obstacle};
 use super::redelivery::{Arrivals, event_key};
@@ -69,6 +70,7 @@ pub(super) fn plan(
         match &event.kind {
             Some(EventKind::ExecutionCompleted(_) | EventKind::ExecutionTerminated(_)) => {}
             _ if skipped.contains(&at) || plan.withheld.events.contains_key(&at) => {}
+            _ if in_flight::is_kept(audience, &event) && !results.contains(&at) => {}
             _ if at < cut || audience == Audience::People => plan.keep(at, (audience, event)),
             Some(EventKind::EventRaised(_)) if !mutants::active(mutants::RESET_DROPS_EVENTS) => {
                 plan.deliver(at, event)

@@ -288,6 +288,8 @@ pub(super) fn unfail(
             gone.insert(step.asked);
         }
     }
+    // The actions of the final turn are removed, so a result that arrived after the end would have no step.
+    gone.extend(reading.steps.iter().filter(|step| step.asked > last_at).filter_map(|step| step.answered));
     for (at, (_, event)) in history.iter().enumerate() {
         let of_the_end = at > last_at && is_action(event);
         // The orchestration failed before it reached the termination, but a replay would reach it.
@@ -393,9 +395,12 @@ fn failed_right_after_rewind(history: &History, reading: &Reading) -> bool {
     before.is_some_and(|(_, event)| matches!(event.kind, Some(EventKind::ExecutionRewound(_))))
 }
 
-/// The orchestration's own failure. Only unread events can follow it.
+/// The orchestration's own failure. Only unread events and results can follow it.
 pub(super) fn own_failure(history: &History) -> Option<&FailureDetails> {
-    failure(&history.iter().rfind(|(_, event)| !matches!(event.kind, Some(EventKind::EventRaised(_))))?.1)
+    let is_unread = |event: &HistoryEvent| {
+        matches!(event.kind, Some(EventKind::EventRaised(_) | EventKind::TaskCompleted(_)))
+    };
+    failure(&history.iter().rfind(|(_, event)| !is_unread(event))?.1)
 }
 
 pub(super) fn failure(event: &HistoryEvent) -> Option<&FailureDetails> {
