@@ -34,7 +34,8 @@ operations! {
     fn resume_instance(hub: &str, id: &str) -> Done =
         POST "/api/v1/hubs/{hub}/instances/{id}/resume", body: Reason;
     /// Restarts a finished instance with the same ID, name, version, input and tags.
-    fn restart_instance(hub: &str, id: &str) -> Done = POST "/api/v1/hubs/{hub}/instances/{id}/restart";
+    fn restart_instance(hub: &str, id: &str) -> Done =
+        POST "/api/v1/hubs/{hub}/instances/{id}/restart", query: RestartQuery;
     /// Terminates an instance and, by default, its sub-orchestrations.
     fn terminate_instance(hub: &str, id: &str) -> Done =
         POST "/api/v1/hubs/{hub}/instances/{id}/terminate", body: Termination;
@@ -524,4 +525,13 @@ pub struct PurgeQuery {
     #[serde(default)]
     #[param(required = false)]
     pub recursive: bool,
+}
+
+/// Options for restarting an instance.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct RestartQuery {
+    /// Restart an instance that has continued as new, with the input of its last execution.
+    pub latest_input: Option<bool>,
 }

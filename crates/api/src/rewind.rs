@@ -30,6 +30,8 @@ pub struct RewindQuery {
     pub relock: Option<bool>,
     /// With `to`: reset even if external events of sub-orchestrations cannot be delivered again.
     pub allow_event_loss: Option<bool>,
+    /// Rewind even if a sub-orchestration starts from its beginning, or the code may have caught a retried failure.
+    pub allow_repeats: Option<bool>,
     /// Only return the plan.
     pub dry_run: Option<bool>,
 }

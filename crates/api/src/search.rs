@@ -16,7 +16,7 @@ operations! {
     fn count_instances(hub: &str) -> InstanceCount = GET "/api/v1/hubs/{hub}/instance-count", query: InstanceQuery;
     /// Groups the matching failed, held and stuck instances by cause.
     fn list_causes(hub: &str) -> CauseList = GET "/api/v1/hubs/{hub}/instance-causes", query: InstanceQuery;
-    /// Applies an action to the next `limit` matching instances, or previews it.
+    /// Previews an action on the matching instances, or applies it to previewed ones.
     fn act_on_instances(hub: &str) -> BulkResult =
         POST "/api/v1/hubs/{hub}/instance-actions", query: InstanceQuery, body: BulkRequest;
 }
@@ -113,7 +113,7 @@ pub enum BulkAction {
     Rewind,
     /// Restarts finished root instances, and terminates their running sub-orchestrations.
     Restart,
-    /// Purges finished instances.
+    /// Purges finished instances, except sub-orchestrations with an ancestor that does not match.
     Purge,
 }
 
@@ -154,9 +154,16 @@ impl BulkAction {
 pub struct BulkRequest {
     /// The operation.
     pub action: BulkAction,
-    /// Only count the matches. `limit` is ignored.
+    /// Only list the matches. `limit` is ignored.
     #[serde(default)]
     pub dry_run: bool,
+    /// Up to 1,000 `instances` of a preview. The action applies to those that still match, and to no others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(max_items = 1000)]
+    pub instances: Option<Vec<BulkTarget>>,
+    /// With `instances`: more of them follow in another request, which needs `next` as its cursor.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub more: Option<bool>,
     /// For suspend, resume and rewind: recorded in each history. At most 1,024 bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 1024)]
@@ -171,6 +178,22 @@ pub struct BulkRequest {
     /// For rewind: also retry steps that failed while other branches continued.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub all_failures: Option<bool>,
+    /// For rewind: even if a sub-orchestration starts from its beginning, or the code may have caught a retried failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allow_repeats: Option<bool>,
+    /// For restart: also restart instances that have continued as new, with the input of their last execution.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latest_input: Option<bool>,
+}
+
+/// An instance that the preview of a bulk action has found.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BulkTarget {
+    /// Instance ID.
+    pub id: String,
+    /// Tells the instance from a later one with its ID and, if it has finished, from itself after a rewind.
+    pub execution: String,
 }
 
 /// The result of one request of a bulk action or its preview.
@@ -180,6 +203,9 @@ pub struct BulkResult {
     pub schema: u32,
     /// Matches found by this request.
     pub matched: u64,
+    /// In a dry run, those matches. Pass them as `instances` to apply the action.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<BulkTarget>,
     /// How many of them were changed. 0 in a dry run.
     pub changed: u64,
     /// For rewind: how many of the changed instances retry no step, and fail again unless their code has changed.
@@ -190,7 +216,7 @@ pub struct BulkResult {
     /// Only instances created before this time match. Pass a preview's value as `created_before` to exclude
     /// instances that were created after it.
     pub created_before: String,
-    /// Pass as `cursor`, with the same filters and body, to continue. Absent at the end.
+    /// Pass as `cursor`, with the same filters and options, to continue. Absent at the end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }

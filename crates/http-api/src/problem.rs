@@ -115,6 +115,12 @@ impl From<Denied> for Problem {
     }
 }
 
+impl From<node::Doubt> for Problem {
+    fn from(doubt: node::Doubt) -> Self {
+        Self::new(doubt.code(), doubt.to_string())
+    }
+}
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         self.answer(self.body())
@@ -219,6 +225,10 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::EVENT_DROPPED, StatusCode::CONFLICT),
     (&codes::RESET_LOSES_EVENTS, StatusCode::CONFLICT),
     (&codes::REWIND_IMPOSSIBLE, StatusCode::CONFLICT),
+    (&codes::REWIND_REPEATS_WORK, StatusCode::CONFLICT),
+    (&codes::FIRST_INPUT_GONE, StatusCode::CONFLICT),
+    (&codes::CHANGED_SINCE_PREVIEW, StatusCode::CONFLICT),
+    (&codes::RESTORE_PLAN_OUTDATED, StatusCode::CONFLICT),
     (&codes::UNAVAILABLE, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::OUTCOME_UNKNOWN, StatusCode::GATEWAY_TIMEOUT),
     (&codes::STOPPING, StatusCode::SERVICE_UNAVAILABLE),

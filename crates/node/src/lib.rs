@@ -58,6 +58,7 @@ use self::cluster::{PeerHandler, Place};
 pub use self::hub::Hub;
 pub use self::hubs::{HUB_DEFAULT, HubError, HubOptions};
 pub use crate::hub::completions::SmallResult;
+pub use crate::hub::reruns::Doubt;
 pub use crate::hubs::tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
 use crate::lifecycle::continuity::{Continuity, Recorded};
 pub use crate::lifecycle::start::code_of_system;

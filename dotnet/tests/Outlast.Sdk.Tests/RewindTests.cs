@@ -91,8 +91,10 @@ public sealed class RewindTests : SdkTest
         if (isPurged)
         {
             await Client.PurgeInstanceAsync("child");
+            await Assert.ThrowsAsync<InvalidOperationException>(() => RepairAsync(id));
+            await Node.CliAsync("instance", "rewind", id, "--allow-repeats");
         }
-        Assert.Equal("bad", await RepairAsync(id));
+        Assert.Equal("bad", isPurged ? await OutputAsync<string>(id) : await RepairAsync(id));
         Assert.Equal(["bad"], runs);
     }
 

@@ -291,8 +291,11 @@ mod tests {
     #[test]
     fn json_output_keeps_unknown_fields_and_the_digits_of_numbers() {
         let body = r#"{"added":[10.10,12345678901234567890123],"id":"i","queued":7,"schema":1}"#;
-        let response =
-            decode(api::restart_instance("h", "i").or_queue(true).split().1, body.as_bytes()).unwrap();
+        let response = decode(
+            api::restart_instance("h", "i", &Default::default()).or_queue(true).split().1,
+            body.as_bytes(),
+        )
+        .unwrap();
         assert_eq!(response.json.to_string(), body);
         assert!(matches!(response.value, api::MaybeQueued::Queued(write) if write.queued == 7));
     }

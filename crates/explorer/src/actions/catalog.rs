@@ -21,11 +21,8 @@ const NODE: Field = field("id", "Node", Target);
 const LINK: Field = field("id", "Task hub", Target);
 const REASON: Field = field("reason", "Reason", Text("Optional"));
 const DATA: Field = field("data", "Data (JSON)", Json);
-const POINT: Field = field(
-    "at",
-    "Restore point (UTC, unless it has an offset)",
-    Text("latest, 10m ago or 2027-01-05T09:00:00Z"),
-);
+const POINT: Field =
+    field("at", "Restore point (with its time zone)", Text("latest, 10m ago or 2027-01-05T09:00:00Z"));
 
 pub(super) const ACTIONS: &[Action] = &[
     Action {
@@ -104,6 +101,7 @@ pub(super) const ACTIONS: &[Action] = &[
             REASON,
             field("all-failures", "Also retry failed steps that the code may have handled", Flag),
             field("relock", "Continue a critical section whose entities may have changed", Flag),
+            field("allow-repeats", "Rewind even if the preview shows that work may be repeated", Flag),
         ],
         call: |hub, form| Ok(rewind::request(hub, form, None)?.into()),
         result: "instance",
@@ -114,8 +112,15 @@ pub(super) const ACTIONS: &[Action] = &[
         label: "Restart",
         effect: "Deletes the history and output, then runs every step again with the same ID and input.",
         is_destructive: true,
-        fields: &[HUB, INSTANCE],
-        call: |hub, form| Ok(api::restart_instance(hub, form.get("id")).into()),
+        fields: &[
+            HUB,
+            INSTANCE,
+            field("latest-input", "If it has continued as new, use its latest input", Flag),
+        ],
+        call: |hub, form| {
+            let query = api::RestartQuery { latest_input: form.has("latest-input").then_some(true) };
+            Ok(api::restart_instance(hub, form.get("id"), &query).into())
+        },
         result: "instance",
         done: "Instance restarted",
     },

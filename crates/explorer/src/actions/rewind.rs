@@ -18,6 +18,7 @@ pub(super) fn request(hub: &str, form: &Params, dry_run: Option<bool>) -> Result
         relock: form.has("relock").then_some(true),
         to,
         allow_event_loss: form.has("allow-event-loss").then_some(true),
+        allow_repeats: form.has("allow-repeats").then_some(true),
         execution: form.optional("execution"),
         dry_run,
     };

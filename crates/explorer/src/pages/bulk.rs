@@ -1,16 +1,35 @@
-//! Bulk actions: a preview count, then batches. Each response holds the form that runs the next batch.
+//! Bulk actions: a preview, then batches. Each response holds the form that runs the next batch, with the previewed
+//! instances that remain.
 
-use api::{BulkAction, BulkRequest, BulkResult};
-use maud::html;
+use api::{BulkAction, BulkRequest, BulkResult, BulkTarget};
+use maud::{Markup, html};
 
 use super::{failures, filters};
 use crate::client::{Result, invalid};
 use crate::context::Context;
+use crate::params::url;
 use crate::view::format::{clip, label, number, plural};
 use crate::view::{self, Page, Tone};
 
 const PREVIEW_MS_MAX: i64 = 20_000;
 const BATCH_SIZE: usize = 500;
+/// The form field of a previewed instance.
+const TARGET: &str = "match";
+/// The share of a form that those fields may take.
+const TARGETS_BYTES_MAX: usize = crate::FORM_BYTES_MAX / 4 * 3;
+
+fn encode(target: &BulkTarget) -> String {
+    format!("{} {}", target.execution, target.id)
+}
+
+fn decode(field: &str) -> Option<BulkTarget> {
+    let (execution, id) = field.split_once(' ')?;
+    Some(BulkTarget { id: id.to_owned(), execution: execution.to_owned() })
+}
+
+fn hidden(targets: &[BulkTarget]) -> Markup {
+    html! { @for target in targets { input type="hidden" name=(TARGET) value=(encode(target)); } }
+}
 
 fn request(ctx: &Context<'_>, dry_run: bool) -> Result<BulkRequest> {
     let action = ctx.params.get("verb").parse().map_err(|error| invalid(format!("`verb`: {error}")))?;
@@ -30,38 +49,51 @@ fn scope(action: BulkAction) -> &'static str {
         BulkAction::Restart => {
             "Deletes the histories of the finished root matches, ends their sub-orchestrations and runs every step again."
         }
-        BulkAction::Purge => "Deletes the finished matches. Only a backup can bring them back.",
+        BulkAction::Purge => {
+            "Deletes the finished matches, except sub-orchestrations whose ancestors stay. Only a backup can bring them back."
+        }
     }
 }
 
 pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
     let (request, params) = (request(ctx, true)?, ctx.params.with(&[("cursor", "")]));
-    let (mut query, mut total) = (filters::query(&params), 0);
-    let cause = failures::selected(ctx).await;
-    let last = loop {
-        let part = ctx.api.call(api::act_on_instances(&ctx.hub, &query, &request)).await?;
-        total += part.matched;
-        if part.next.is_none() || ctx.elapsed_ms() > PREVIEW_MS_MAX {
-            break part;
+    let (mut query, cause) = (filters::query(&params), failures::selected(ctx).await);
+    let (mut targets, mut bytes) = (Vec::new(), 0);
+    let (cutoff, is_partial) = loop {
+        let mut part = ctx.api.call(api::act_on_instances(&ctx.hub, &query, &request)).await?;
+        for target in std::mem::take(&mut part.instances) {
+            bytes += url("", &[(TARGET, &encode(&target))]).len();
+            targets.extend((bytes <= TARGETS_BYTES_MAX).then_some(target));
+        }
+        let is_full = bytes > TARGETS_BYTES_MAX;
+        if is_full || part.next.is_none() || ctx.elapsed_ms() > PREVIEW_MS_MAX {
+            break (part.created_before, is_full || part.next.is_some());
         }
         query.cursor = part.next;
     };
-    // Instances that are created after the preview must not be affected.
-    let params = params.with(&[("created_before", &last.created_before), ("total", &total.to_string())]);
-    let verb = request.action.as_str();
-    let count =
-        format!("{}{}", if last.next.is_some() { "at least " } else { "" }, plural(total, "instance"));
+    let total = targets.len() as u64;
+    let params = params.with(&[
+        ("created_before", &cutoff),
+        ("total", &total.to_string()),
+        ("partial", if is_partial { "true" } else { "" }),
+        (TARGET, ""),
+    ]);
+    let (verb, count) = (request.action.as_str(), plural(total, "instance"));
     let body = html! {
         form.card.stack.narrow method="post" action="./bulk" {
             h2 { "This affects " (count) " in " (ctx.hub) }
-            p { (scope(request.action)) " Instances created from now on are left out." }
+            p { (scope(request.action)) " Instances that begin to match from now on are left out." }
+            @if is_partial {
+                (view::notice(Tone::Warning, "More instances may match", "Repeat the action for the rest, or run the command below."))
+            }
             (cause)
             @if !filters::is_narrowed(&ctx.params) && !ctx.params.has("status") {
                 (view::notice(Tone::Warning, "No filter is set", "The action applies to the whole task hub."))
             }
             (view::hidden(&params))
+            (hidden(&targets))
             div.buttons {
-                @if total > 0 || last.next.is_some() { button.button.danger { (label(verb)) " " (count) } }
+                @if total > 0 { button.button.danger { (label(verb)) " " (count) } }
                 a.button href=(ctx.url_with("instances", &[("verb", "")])) { "Back to the matches" }
             }
             (filters::command(verb, &params))
@@ -72,7 +104,11 @@ pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
 
 pub(crate) async fn apply(ctx: &Context<'_>) -> Result<Page> {
     let (request, total) = (request(ctx, false)?, ctx.params.number::<u64>("total")?);
-    let query = api::InstanceQuery { limit: Some(BATCH_SIZE), ..filters::query(&ctx.params) };
+    let targets: Option<Vec<_>> = ctx.params.all(TARGET).iter().map(|field| decode(field)).collect();
+    let targets = targets.ok_or_else(|| invalid(format!("`{TARGET}` does not come from a preview")))?;
+    let (first, rest) = targets.split_at(targets.len().min(BATCH_SIZE));
+    let request = BulkRequest { instances: Some(first.to_vec()), more: Some(!rest.is_empty()), ..request };
+    let query = filters::query(&ctx.params);
     let (batch, error) = match ctx.api.call(api::act_on_instances(&ctx.hub, &query, &request)).await {
         Ok(batch) => (batch, None),
         Err(problem) => {
@@ -99,13 +135,19 @@ pub(crate) async fn apply(ctx: &Context<'_>) -> Result<Page> {
                 label { (summary) progress value=(changed.saturating_add(failed)) max=(total) {} }
                 (view::hidden(&ctx.params.with(&[
                     ("cursor", cursor), ("changed", &changed.to_string()), ("failed", &failed.to_string()),
+                    (TARGET, ""),
                 ])))
+                (hidden(if error.is_some() { &targets } else { rest }))
                 div.buttons {
                     button.button.danger { "Continue" } a.button href=(ctx.url("instances", &[])) { "Stop" }
                 }
             }
         } @else {
             (view::notice(if failed == 0 { Tone::Good } else { Tone::Warning }, "Finished", &summary))
+            @if ctx.params.has("partial") {
+                @let done = [TARGET, "cursor", "changed", "failed"].map(|name| (name, ""));
+                a.button href=(ctx.params.with(&done).url("bulk")) { "Preview the remaining matches" }
+            }
         }
         @if !batch.failures.is_empty() {
             (view::card("Failures in this batch", &view::table(&["Instance", "Cause"], &failures)))

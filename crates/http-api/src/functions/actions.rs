@@ -132,6 +132,10 @@ async fn resume(State(app): State<App>, call: Call) -> Result<StatusCode, Refuse
 async fn rewind(State(app): State<App>, call: Call) -> Result<StatusCode, Refused> {
     let id = call.id()?;
     let instance = id.as_str().to_owned();
+    app.allow(Action::Write, Resource::Instance(&call.hub(), &id))?;
+    if let Some(doubt) = app.hub(&call.hub()).await?.rewind_doubt(&id).await.map_err(Problem::from)? {
+        return Err(Problem::from(doubt).into());
+    }
     let command = Command::Rewind(Rewind { instance, reason: call.reason(), ..Rewind::default() });
     accepted(&app, &call, id, command).await
 }
@@ -152,6 +156,9 @@ async fn restart(State(app): State<App>, call: Call) -> Result<Response, Refused
         // Durable Functions returns 400 for an unknown instance on this operation only.
         return Err(Refused(not_found(&id).answered_with(StatusCode::BAD_REQUEST)));
     };
+    if let Some(doubt) = app.hub(&call.hub()).await?.restart_doubt(&id).await.map_err(Problem::from)? {
+        return Err(Problem::from(doubt).into());
+    }
     let execution = app.api.fresh_id();
     let (target, command) = if renamed {
         let target = parse_id(&app.node()?.new_instance_id())?;

@@ -12,6 +12,7 @@ use engine::id::InstanceId;
 use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::{Refusal, Reply};
 use http::StatusCode;
+use node::Hub;
 use peers::bulk;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
@@ -21,7 +22,7 @@ use super::call::Call;
 use super::instances::filter;
 use super::payload::PurgeResult;
 use crate::extract::parse_id;
-use crate::instance_filter::StatusFilter;
+use crate::instance_filter::{Filter, StatusFilter};
 use crate::permits::Need;
 use crate::problem::Problem;
 use crate::route_table::{Route, declare_routes, route};
@@ -122,7 +123,7 @@ async fn many(
     Ok(JsonBody(result))
 }
 
-async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> Result<PurgeResult, Problem> {
+async fn purge_all(app: &App, hub: String, mut filter: Filter) -> Result<PurgeResult, Problem> {
     filter.values = false;
     if filter.statuses.is_empty() {
         filter.statuses = Status::ALL.map(StatusFilter::Of).to_vec();
@@ -133,17 +134,30 @@ async fn purge_all(app: &App, hub: String, mut filter: super::super::Filter) -> 
     }
     let only = PurgeFilter::from(&filter.of_partitions());
     let (mut count, mut after) = (0, None);
-    let bulk = app.hub(&hub).await?.bulk().clone();
+    let opened = app.hub(&hub).await?;
+    let bulk = opened.bulk();
     let begun = app.api.monotonic();
     loop {
         let page = app.api.instances(hub.clone(), filter.clone(), after, CONCURRENCY_MAX).await?;
-        count += bulk.run(purge_page(app, &hub, &page.instances, &only)).await.map_err(unavailable)??;
+        let reached = bulk.run(reached(&opened, &filter, page.instances)).await.map_err(unavailable)??;
+        count += bulk.run(purge_page(app, &hub, &reached, &only)).await.map_err(unavailable)??;
         let is_over = app.api.monotonic().saturating_sub(begun) >= TIME_MAX;
         match page.next {
             Some(next) if count == 0 || !is_over => after = Some(next),
             next => return Ok(PurgeResult { instances_deleted: count, is_complete: next.map(|_| false) }),
         }
     }
+}
+
+/// The matches that no ancestor outside the filter still needs.
+async fn reached(hub: &Hub, filter: &Filter, matches: Vec<Instance>) -> Result<Vec<Instance>, Problem> {
+    let search = &filter.search(None);
+    let kept = bulk::each(matches, |instance: Instance| async move {
+        let is_reached =
+            instance.parent.is_none() || hub.is_reached_by_purge(&parse_id(&instance.id)?, search).await?;
+        Ok::<_, Problem>(is_reached.then_some(instance))
+    });
+    Ok(kept.await?.into_iter().flatten().collect())
 }
 
 pub(super) async fn purge_page(

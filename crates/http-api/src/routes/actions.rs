@@ -5,7 +5,7 @@
 
 #[cfg(test)]
 use api::WriteQueued;
-use api::{Done, PurgeQuery, Purged, Reason, SCHEMA, Termination};
+use api::{Done, PurgeQuery, Purged, Reason, RestartQuery, SCHEMA, Termination};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::id::InstanceId;
@@ -116,17 +116,26 @@ async fn resume(
 }
 
 /// Restarts a finished instance with the same ID, name, version, input and tags.
+///
+/// One that has continued as new is refused without `latest_input`.
 #[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/restart",
     tag = "instances", operation_id = "restartInstance",
-    params(("hub" = String, Path), ("id" = String, Path), Idempotency),
+    params(("hub" = String, Path), ("id" = String, Path), RestartQuery, Idempotency),
     responses((status = 200, body = Done))
 )]
 async fn restart(
     State(app): State<App>,
     path: InstancePath,
+    Params(query): Params<RestartQuery>,
     repeat: IdempotencyKey,
 ) -> Result<JsonBody<Done>, Problem> {
+    app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
+    if query.latest_input != Some(true)
+        && let Some(doubt) = app.hub(&path.hub).await?.restart_doubt(&path.id).await?
+    {
+        return Err(doubt.into());
+    }
     let command = Command::Restart(Restart {
         instance: path.id.as_str().to_owned(),
         request: repeat.request,

@@ -3,6 +3,7 @@
 //! See docs/contributing/add-an-admin-operation.md.
 
 pub(super) mod actions;
+mod bulk;
 mod causes;
 mod filter;
 pub(super) mod hubs;

@@ -8,8 +8,7 @@ use engine::id::InstanceId;
 use engine::partition::command::{Command, RESET_SINCE, ResetPoint, Rewind};
 use engine::partition::effect::{Refusal, Reply};
 use engine::partition::rewind_preview::{Blocked, Fate, Obstacle, Preview};
-use node::{Hub, HubError};
-use partition::query;
+use node::{Doubt, Hub, HubError};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -26,6 +25,10 @@ use crate::route_table::{Route, declare_routes, route};
 const REORDERED: &str =
     "Code that races them may take another path, and code that is not waiting yet may miss an event.";
 
+const RUNS_AGAIN: &str = "runs again";
+/// Doubts that a plan spells out.
+const DOUBTS_MAX: usize = 10;
+
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
         rewind => Need::Hub(Action::Write),
@@ -34,7 +37,8 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// Retries the failed steps of a failed instance, or resets an instance to a step.
 ///
-/// Without `to`, completed steps and handled failures do not run again.
+/// Without `to`, completed steps and handled failures do not run again. If they might, the request is refused
+/// without `allow_repeats`.
 #[route(
     post, path = "/api/v1/hubs/{hub}/instances/{id}/rewind",
     tag = "instances", operation_id = "rewindInstance",
@@ -50,7 +54,7 @@ async fn rewind(
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Done>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
-    let RewindQuery { all_failures, to, execution, relock, allow_event_loss, dry_run } = query;
+    let RewindQuery { all_failures, to, execution, relock, allow_event_loss, allow_repeats, dry_run } = query;
     let relock = relock == Some(true);
     if (to.is_some() && (all_failures || relock)) || (to.is_none() && execution.is_some()) {
         return Err(Problem::new(
@@ -75,14 +79,23 @@ async fn rewind(
     if (is_dry || relock || to.is_some()) && !app.node()?.catalog().has_cluster_version(RESET_SINCE).await? {
         return Err(HubError::Barred(engine::catalog::Refusal::NodesOlder).into());
     }
-    let (preview, gaps) = prepare(&app, &hub, &id, &mut command).await?;
+    let (preview, gaps) = prepare(&hub, &id, &mut command).await?;
     if let Some(gaps) = gaps.as_ref().filter(|_| !is_dry && allow_event_loss != Some(true)) {
         let detail =
             format!("resetting instance {:?} may lose events of its sub-orchestrations: {gaps}", id.as_str());
         return Err(Problem::new(&codes::RESET_LOSES_EVENTS, detail));
     }
+    let doubts = match &preview {
+        Some(preview) => hub.rewind_doubts(&id, &command, preview).await?,
+        None => Vec::new(),
+    };
+    // A reset repeats work on purpose, and its plan lists the rest.
+    if let Some(doubt) = doubts.first().filter(|_| !is_dry && to.is_none() && allow_repeats != Some(true)) {
+        return Err(doubt.clone().into());
+    }
     let blocked = preview.as_ref().and_then(|it| it.blocked);
     let plan = preview.filter(|_| blocked.is_none()).map(|it| plan(it, command.to.as_ref(), gaps.as_deref()));
+    let plan = plan.map(|it| add_doubts(it, &doubts));
     // A blocked request is still sent, because it may be the retry of one that succeeded.
     let reply = if is_dry {
         blocked.map_or(Reply::Unchanged, |it| Reply::Refused(it.into()))
@@ -103,12 +116,11 @@ async fn rewind(
 
 /// Previews the command, and completes a reset with the events of descendants. Also returns which of those are unknown.
 async fn prepare(
-    app: &App,
     hub: &Hub,
     id: &InstanceId,
     command: &mut Rewind,
 ) -> Result<(Option<Preview>, Option<String>), Problem> {
-    let mut planned = preview(app, hub, id, command).await?;
+    let mut planned = hub.preview_rewind(id, command).await?;
     let (Some(to), Some(first)) = (&mut command.to, &mut planned) else { return Ok((planned, None)) };
     let Some(discarded) = first.discarded.take() else {
         // Matches no execution: without the events, the reset must not apply even if its obstacle goes away.
@@ -118,24 +130,23 @@ async fn prepare(
     to.execution.clone_from(&first.execution);
     let gaps = reset_events::collect(hub, *discarded, to).await?;
     if !to.resent.is_empty() {
-        planned = preview(app, hub, id, command).await?;
+        planned = hub.preview_rewind(id, command).await?;
     }
     Ok((planned, gaps))
 }
 
-/// `None` while older nodes are running.
-pub(super) async fn preview(
-    app: &App,
-    hub: &Hub,
-    id: &InstanceId,
-    command: &Rewind,
-) -> Result<Option<Preview>, Problem> {
-    if app.node()?.gateway().agreed().cluster_version() < RESET_SINCE {
-        return Ok(None);
+/// Makes the plan show the work that may be repeated.
+fn add_doubts(mut plan: RewindPlan, doubts: &[Doubt]) -> RewindPlan {
+    for doubt in doubts {
+        if let Doubt::Purged(child) | Doubt::Terminated(child) = doubt {
+            let steps = plan.steps.iter_mut().filter(|step| step.target.as_deref() == Some(child.as_str()));
+            steps.for_each(|step| RUNS_AGAIN.clone_into(&mut step.effect));
+        }
     }
-    Ok(Some(
-        hub.query(id.partition(hub.partitions()), query::RewindPreview(Box::new(command.clone()))).await?,
-    ))
+    plan.warnings.extend(doubts.iter().take(DOUBTS_MAX).map(|it| format!("Work may be repeated: {it}.")));
+    let omitted = doubts.len().saturating_sub(DOUBTS_MAX);
+    plan.warnings.extend((omitted > 0).then(|| format!("So may work in {omitted} more sub-orchestrations.")));
+    plan
 }
 
 fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
@@ -202,7 +213,7 @@ fn plan(preview: Preview, reset: Option<&ResetPoint>, gaps: Option<&str>) -> Rew
     ];
     let steps = steps.into_iter().map(|step| {
         let effect = match step.fate() {
-            Fate::RunsAgain => "runs again",
+            Fate::RunsAgain => RUNS_AGAIN,
             Fate::Continues => "continues",
             Fate::Delivered => "delivered again",
             Fate::StaysFailed => "stays failed",

@@ -1,32 +1,25 @@
 //! Handlers that count the instances that match a filter, or apply an action to them.
 //!
-//! A bulk action keeps no state on the server. Its `created_before` excludes what was created after the preview,
-//! including the instances that it restarts, so an interrupted action can be repeated.
-
-use std::time::Duration;
+//! A bulk action keeps no state on the server: the caller holds the previewed instances. Its `created_before` excludes
+//! the instances that it restarts, so an interrupted action can be previewed and applied again.
 
 #[cfg(test)]
 use api::InstanceQuery;
-use api::{BulkAction, BulkFailure, BulkRequest, BulkResult, InstanceCount, Reason, SCHEMA};
+use api::{BulkAction, BulkRequest, BulkResult, InstanceCount, SCHEMA};
 use axum::Json as JsonBody;
 use axum::extract::State;
-use engine::catalog::{APPROVAL_SECONDS, AdminOp, Guard};
+use engine::catalog::AdminOp;
 use engine::id::InstanceId;
-use engine::partition::command::{Command, Purge, PurgeFilter, Restart, Resume, Rewind, Suspend, Terminate};
-use engine::partition::effect::{Refusal, Reply};
-use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use http::request::Parts;
-use node::Hub;
-use node::lists::{self, Detail};
+use node::lists;
 use operations::admin::convert::{parse_time, time};
-use peers::bulk;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
-use super::actions::{parse_reason, refused};
+use super::bulk::{Operation, Scope, admin_op};
 use super::filter::Selection;
-use crate::extract::{HubPath, Json, parse_value};
+use crate::extract::{HubPath, Json};
 use crate::instance_filter::Filter;
 use crate::permits::Need;
 use crate::problem::Problem;
@@ -35,9 +28,6 @@ use crate::route_table::{Route, declare_routes, route};
 use crate::stale_reads::AgeMax;
 use crate::stale_reads::ReadMode;
 use crate::{App, cursor};
-
-/// Every terminated instance stores its own copy of the output.
-const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
@@ -76,8 +66,9 @@ async fn count(
 
 /// Applies an action to the instances that match a filter.
 ///
-/// Preview it with `dry_run`. Applying requires `created_before`, normally that of the preview, and handles up to
-/// `limit` instances per request. While `next` is set, repeat the request with it and add up the results.
+/// Preview it with `dry_run`. To apply it, pass the preview's `created_before` and `instances`. Without `instances`, a
+/// request handles up to `limit` matches, and refuses those that have changed since `created_before`. While `next` is
+/// set, repeat the request with it and add up the results.
 #[route(
     post, path = "/api/v1/hubs/{hub}/instance-actions",
     tag = "instances", operation_id = "actOnInstances",
@@ -90,11 +81,12 @@ async fn act(
     HubPath(hub): HubPath,
     Selection { filter, identity, limit, cursor }: Selection,
     head: Parts,
-    Json(request): Json<BulkRequest>,
+    Json(mut request): Json<BulkRequest>,
 ) -> Result<JsonBody<BulkResult>, Problem> {
-    let BulkRequest { action, dry_run, .. } = request;
+    let BulkRequest { action, dry_run, more, .. } = request;
     app.allow(if action == BulkAction::Purge { Action::Purge } else { Action::Write }, Resource::Hub(&hub))?;
     app.allow(Action::Read, Resource::Hub(&hub))?;
+    let previewed = request.instances.take().map(super::bulk::parse_targets).transpose()?;
     let operation = Operation::parse(request)?;
     if head.headers.contains_key("outlast-when-unreachable") {
         return Err(Problem::new(&codes::PARAMETER_INVALID, "a bulk action cannot be queued"));
@@ -118,9 +110,9 @@ async fn act(
     let cutoff = filter.created_before.map_or(started, |given| given.min(started));
     let search = Filter { created_before: Some(cutoff), ..filter }.search(Some(action));
     let (is_first, from) = (after.is_none(), cursor::list_place(after, InstanceId::parse)?);
+    let scope = Scope { hub: &hub, search: &search, started };
     let (result, next) = if dry_run {
-        let (matched, next) = lists::count(&hub, &search, from).await?;
-        (BulkResult { matched, ..BulkResult::default() }, next)
+        Box::pin(operation.preview(&scope, from)).await?
     } else {
         if is_first {
             // An approval covers exactly this text.
@@ -128,37 +120,22 @@ async fn act(
             let detail = format!("begun{with}: {}", head.uri.query().unwrap_or_default());
             app.note(admin_op(action), hub.name(), detail).await?;
         }
-        let page = lists::search(&hub, &search, Detail::Bare, from, limit).await?;
-        let matches = page.items.into_iter().map(|(_, view)| view);
-        let matches = matches.filter(|view| {
-            admin_op(action).rules().approval == Guard::Never || is_approved(view.completed, started)
-        });
-        let result = operation.apply(&app, &hub, matches.collect()).await?;
-        if action == BulkAction::Purge && page.next.is_none() {
+        let (result, next) = match previewed {
+            Some(targets) => (
+                Box::pin(operation.apply(&app, &scope, targets)).await?,
+                (more == Some(true)).then_some(from),
+            ),
+            None => Box::pin(operation.apply_unchanged(&app, &scope, (from, limit), cutoff)).await?,
+        };
+        if action == BulkAction::Purge && next.is_none() {
             let detail = format!("the matches created before {} were purged", time(cutoff));
             app.note(AdminOp::Purged, hub.name(), detail).await.map_err(Problem::after_change)?;
         }
-        (result, page.next)
+        (result, next)
     };
     let created_before = time(cutoff);
     let next = next.map(|it| signer.write(started, &cursor::list_text(it)));
     Ok(JsonBody(BulkResult { schema: SCHEMA, created_before, next, ..result }))
-}
-
-fn admin_op(action: BulkAction) -> AdminOp {
-    match action {
-        BulkAction::Suspend => AdminOp::Suspend,
-        BulkAction::Resume => AdminOp::Resume,
-        BulkAction::Terminate => AdminOp::Terminate,
-        BulkAction::Rewind => AdminOp::Rewind,
-        BulkAction::Restart => AdminOp::Restart,
-        BulkAction::Purge => AdminOp::Purge,
-    }
-}
-
-/// A replayed cursor must not purge or restart an instance that ended after the approval expired.
-fn is_approved(completed: Option<Timestamp>, started: Timestamp) -> bool {
-    completed.is_none_or(|at| at <= started.plus(Duration::from_secs(APPROVAL_SECONDS)))
 }
 
 /// Signs the start time and position of one bulk action, so that a caller cannot widen it.
@@ -191,104 +168,13 @@ impl CursorSigner {
     }
 }
 
-/// A validated [`BulkRequest`].
-struct Operation {
-    action: BulkAction,
-    reason: Option<String>,
-    output: Option<String>,
-    /// Includes sub-orchestrations.
-    recursive: bool,
-    all_failures: Option<bool>,
-}
-
-impl Operation {
-    fn parse(request: BulkRequest) -> Result<Self, Problem> {
-        let output = parse_value("output", request.output)?;
-        if let Some(bytes) = output.as_ref().map(String::len).filter(|bytes| *bytes > OUTPUT_BYTES_MAX) {
-            let detail =
-                format!("output has {bytes} bytes; the limit for a bulk action is {OUTPUT_BYTES_MAX}");
-            return Err(Problem::new(&codes::PAYLOAD_TOO_LARGE, detail));
-        }
-        Ok(Self {
-            action: request.action,
-            reason: parse_reason(Some(Reason { reason: request.reason }))?,
-            output,
-            recursive: request.recursive.unwrap_or(request.action == BulkAction::Terminate),
-            all_failures: request.all_failures,
-        })
-    }
-
-    fn command(&self, app: &App, view: &InstanceView) -> Command {
-        let (instance, request, reason) = (view.instance.to_string(), None, self.reason.clone());
-        let recursive = self.recursive;
-        match self.action {
-            BulkAction::Suspend => Command::Suspend(Suspend { instance, request, reason }),
-            BulkAction::Resume => Command::Resume(Resume { instance, request, reason }),
-            BulkAction::Terminate => {
-                Command::Terminate(Terminate { instance, request, output: self.output.clone(), recursive })
-            }
-            BulkAction::Rewind => Command::Rewind(Rewind {
-                instance,
-                request,
-                reason,
-                all_failures: self.all_failures == Some(true),
-                ..Rewind::default()
-            }),
-            BulkAction::Restart => Command::Restart(Restart {
-                instance,
-                request,
-                execution: app.api.fresh_id(),
-                recursive: true,
-            }),
-            BulkAction::Purge => {
-                // Spares an instance that has reused the ID or changed its status since the search.
-                let only = Some(PurgeFilter {
-                    statuses: vec![view.status.wire()],
-                    created_to: Some(view.created.plus(Duration::from_nanos(1)).into()),
-                    ..PurgeFilter::default()
-                });
-                // The audit log names the caller. Purge records here would displace those of purges by ID.
-                Command::Purge(Purge { instance, request, recursive, only, caller: String::new() })
-            }
-        }
-    }
-
-    /// Continues past refusals, and stops if a partition is unavailable.
-    async fn apply(&self, app: &App, hub: &Hub, matches: Vec<InstanceView>) -> Result<BulkResult, Problem> {
-        let replies = bulk::each(matches, |view: InstanceView| async move {
-            let command = self.command(app, &view);
-            let only_replays = match &command {
-                Command::Rewind(it) => super::rewind::preview(app, hub, &view.instance, it)
-                    .await?
-                    .is_some_and(|it| it.only_replays),
-                _ => false,
-            };
-            let reply = hub.submit(&view.instance, command).await?;
-            Ok::<_, Problem>((view.instance, reply, only_replays))
-        });
-        let mut result = BulkResult::default();
-        for (id, reply, only_replays) in hub.bulk().run(replies).await?.map_err(Problem::after_change)? {
-            result.matched += 1;
-            result.only_replayed += u64::from(only_replays && reply == Reply::Done);
-            match reply {
-                // The instance has changed since the search, for example through the action on its parent.
-                Reply::Unchanged
-                | Reply::Purged { count: 0 }
-                | Reply::Refused(Refusal::InstanceNotFound | Refusal::NotEnded | Refusal::NotFailed) => {}
-                Reply::Done | Reply::Started { .. } | Reply::Purged { .. } => result.changed += 1,
-                Reply::Refused(refusal) => {
-                    let problem = refused(refusal, &id);
-                    let (code, detail) = (problem.code().id.to_owned(), problem.detail().to_owned());
-                    result.failures.push(BulkFailure { id: id.to_string(), code, detail });
-                }
-            }
-        }
-        Ok(result)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use engine::catalog::APPROVAL_SECONDS;
+
+    use super::super::bulk::is_approved;
     use super::*;
 
     #[test]

@@ -10,6 +10,7 @@ use engine::id::{InstanceId, PartitionId};
 use engine::partition::StatusName;
 use engine::partition::command::{Command, Purge, PurgeFilter};
 use engine::partition::effect::{Refusal, Reply};
+use engine::partition::search::{Period, Search};
 use engine::partition::view::{Finished, InstanceView, InstancesFilter};
 use engine::time::Timestamp;
 use futures_util::TryFutureExt as _;
@@ -18,6 +19,7 @@ use node::catalog::access::audit_event;
 use node::lists::{self, Detail, Place};
 use node::queued::QueueRequest;
 use outlast_proto::durable_task as proto;
+use partition::messages::Unavailable;
 use partition::query;
 use peers::bulk;
 use runtime::observe::codes;
@@ -312,6 +314,23 @@ async fn purge_one(call: &Call, hub: &Hub, id: &str, like: &Purge) -> Result<u32
     }
 }
 
+/// The ids of the matches that no ancestor outside the filter still needs.
+async fn reached(
+    hub: &Hub,
+    filter: &InstancesFilter,
+    matches: Vec<(PartitionId, InstanceView)>,
+) -> Result<Vec<String>, Status> {
+    let search = &Search {
+        created: Period::new(filter.created_from, filter.created_to),
+        ..Search::by_status(|status, _| filter.statuses.contains(&status))
+    };
+    let ids = bulk::each(matches, |(_, view): (PartitionId, InstanceView)| async move {
+        let is_reached = view.parent.is_none() || hub.is_reached_by_purge(&view.instance, search).await?;
+        Ok::<_, Unavailable>(is_reached.then(|| view.instance.to_string()))
+    });
+    Ok(ids.await.map_err(|error| status::unavailable(&error))?.into_iter().flatten().collect())
+}
+
 /// Returns the number purged, and whether the purge completed within the caller's timeout.
 async fn purge_filtered(
     call: &Call,
@@ -340,7 +359,7 @@ async fn purge_filtered(
     let (mut from, mut total) = (Place::default(), PurgeCount::default());
     loop {
         let page = instances(hub, filter.clone(), Detail::Bare, from, CONCURRENCY_MAX).await?;
-        let ids: Vec<String> = page.items.into_iter().map(|(_, view)| view.instance.to_string()).collect();
+        let ids = in_bulk(hub, reached(hub, &filter, page.items)).await?;
         let count = in_bulk(hub, total.purge(call, hub, &ids, &like)).await?;
         match page.next {
             // Each call scans from the start, so stopping before the first purge would never make progress.

@@ -5,8 +5,10 @@
 use engine::id::InstanceId;
 use engine::partition::command::{Command, Restart, Rewind, StartOrchestration};
 use engine::partition::effect::{Refusal, Reply};
+use node::Doubt;
 use outlast_proto::durable_task as proto;
-use tonic::Status;
+use partition::messages::Unavailable;
+use tonic::{Code, Status};
 
 use super::call::Call;
 use super::{check, status};
@@ -17,6 +19,7 @@ pub(super) async fn restart(
     request: proto::RestartInstanceRequest,
 ) -> Result<proto::RestartInstanceResponse, Status> {
     let instance = call.instance(&request.instance_id)?;
+    refuse_doubt(call.hub().await?.restart_doubt(&instance).await)?;
     let (target, command) = if request.restart_with_new_instance_id {
         copy(&call, &instance).await?
     } else {
@@ -35,6 +38,12 @@ pub(super) async fn restart(
         Reply::Refused(refusal) => Err(status::refusal(refusal, target.as_str())),
         other @ (Reply::Done | Reply::Unchanged | Reply::Purged { .. }) => Err(status::unexpected(&other)),
     }
+}
+
+/// The protocol has no field for consent, so the message names the command that has one.
+fn refuse_doubt(checked: Result<Option<Doubt>, Unavailable>) -> Result<(), Status> {
+    let Some(doubt) = checked.map_err(|error| status::unavailable(&error))? else { return Ok(()) };
+    Err(status::coded(doubt.code(), Code::FailedPrecondition, format!("{doubt}. {}", doubt.code().next)))
 }
 
 /// Builds the start of a new instance with this one's name, version, input and tags.
@@ -64,6 +73,7 @@ pub(super) async fn rewind(
         reason: check::short_reason(request.reason)?,
         ..Rewind::default()
     });
+    refuse_doubt(call.hub().await?.rewind_doubt(&instance).await)?;
     match call.submit(&instance, command).await? {
         Reply::Done | Reply::Unchanged => Ok(proto::RewindInstanceResponse {}),
         Reply::Refused(refusal) => Err(status::refusal(refusal, instance.as_str())),

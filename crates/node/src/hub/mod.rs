@@ -13,6 +13,7 @@ pub(crate) mod locks;
 pub(crate) mod maintenance;
 pub(crate) mod purges;
 pub(crate) mod request_counts;
+pub(crate) mod reruns;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod trend;

@@ -70,7 +70,7 @@ scenarios!(with_kills python "lives.py", every_other_life_has_a_test:
     a_rewind_after_retries_runs_the_last_one_again,
     a_rewind_of_a_fan_out_with_retries_reaches_every_branch,
     a_rewind_reaches_the_children,
-    a_rewind_creates_a_purged_child_again,
+    a_rewind_that_needs_a_purged_child_is_refused,
     a_rewound_orchestration_hears_events_again,
     a_rewind_keeps_an_event_that_came_during_the_failing_turn,
 );

@@ -9,12 +9,21 @@ use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::{Server, outlast};
 
-#[test]
-fn repairs_repeat_only_what_they_name() {
+fn run_script(name: &str) {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.join("data"));
-    Program::start(python("repairs.py").args([server.grpc(), server.http()]).arg(outlast().get_program()))
+    Program::start(python(name).args([server.grpc(), server.http()]).arg(outlast().get_program()))
         .succeeded();
+}
+
+#[test]
+fn repairs_repeat_only_what_they_name() {
+    run_script("repairs.py");
+}
+
+#[test]
+fn destructive_actions_keep_to_their_preview_or_ask() {
+    run_script("previews.py");
 }
 
 #[activity]

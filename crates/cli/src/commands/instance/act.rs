@@ -54,6 +54,9 @@ pub(crate) struct Targets {
 pub(crate) struct Restart {
     #[command(flatten)]
     selection: Selection,
+    /// Restart an instance that has continued as new, with the input of its last execution
+    #[arg(long)]
+    latest_input: bool,
 }
 
 /// Arguments of `outlast instance terminate`.
@@ -164,13 +167,15 @@ async fn why_stuck(client: &Client, hub: &str, id: &str) -> Option<String> {
 
 impl Restart {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+        let latest_input = self.latest_input.then_some(true);
         if self.selection.needs_preview() {
-            let request = BulkRequest { action: BulkAction::Restart, ..Default::default() };
+            let request = BulkRequest { action: BulkAction::Restart, latest_input, ..Default::default() };
             return self.selection.apply(request, global).await;
         }
         let ids = batch::ids(self.selection.ids)?;
         self.selection.consent.check(&format!("restart {}, discarding history and output", named(&ids)))?;
-        let restart = async |id: &str| api::restart_instance(&global.hub, id).or_queue(false);
+        let query = api::RestartQuery { latest_input };
+        let restart = async |id: &str| api::restart_instance(&global.hub, id, &query).or_queue(false);
         batch::each(&ids, restart, "instances", CHANGED, global).await
     }
 }

@@ -1,6 +1,8 @@
 //! Applies an action to the instances that match a filter: preview, confirmation, progress and totals.
+//!
+//! The preview lists the matches, and only those are sent back to be changed.
 
-use api::{BulkAction, BulkRequest, BulkResult, InstanceQuery};
+use api::{BulkAction, BulkRequest, BulkResult, BulkTarget, InstanceQuery};
 use clap::Args;
 
 use super::filter::Filter;
@@ -50,11 +52,13 @@ impl Selection {
         if !self.is_filter() {
             return preview_ids(&batch::ids(self.ids)?, &request, global).await;
         }
-        let query = InstanceQuery { limit: Some(PAGE), ..self.filter.with_fixed_times().into() };
-        let preview = preview(query.clone(), &request, global).await?;
+        let query = InstanceQuery::from(self.filter.with_fixed_times());
+        let (preview, targets) = preview(query.clone(), &request, global).await?;
         let plan = describe(&request, preview.matched, &global.hub);
         if request.action.is_for_roots() {
             global.hint("only root instances match; their sub-orchestrations run again through them");
+        } else if request.action == BulkAction::Purge {
+            global.hint("sub-orchestrations are left out unless their ancestors match too");
         }
         if self.dry_run || preview.matched == 0 {
             global.hint(&format!("this would {plan}; nothing was changed"));
@@ -64,12 +68,16 @@ impl Selection {
         if request.action == BulkAction::Purge {
             // A preview without a time limit returns the server's time, and no instance id starts with `@`.
             let none = InstanceQuery { prefix: Some("@".to_owned()), ..InstanceQuery::default() };
-            let (hub, now) = (&global.hub, self::preview(none, &request, global).await?.created_before);
+            let (hub, now) = (&global.hub, self::preview(none, &request, global).await?.0.created_before);
             global.hint(&format!(
                 "with a backup, this undoes it and all later purges: outlast instance restore --hub {hub} --purged-since {now}"
             ));
         }
-        let total = apply(query, &request, preview, global).await?;
+        let total = apply(query, &request, (preview, &targets), global).await?;
+        let left = (targets.len() as u64).saturating_sub(total.matched);
+        if left > 0 {
+            global.hint(&format!("{left} of the previewed instances no longer matched"));
+        }
         if total.only_replayed > 0 {
             global.hint(&format!(
                 "no step runs again in {} of them, so nothing changes unless the code has been fixed or rolled back",
@@ -140,15 +148,16 @@ async fn preview(
     mut query: InstanceQuery,
     request: &BulkRequest,
     global: &Global,
-) -> Result<BulkResult, Failed> {
+) -> Result<(BulkResult, Vec<BulkTarget>), Failed> {
     let (client, request) =
         (Client::of(global).dry_if(true), BulkRequest { dry_run: true, ..request.clone() });
-    let mut matched = 0;
+    let (mut matched, mut targets) = (0, Vec::new());
     loop {
-        let part = client.send(api::act_on_instances(&global.hub, &query, &request)).await?.value;
+        let mut part = client.send(api::act_on_instances(&global.hub, &query, &request)).await?.value;
         matched += part.matched;
+        targets.append(&mut part.instances);
         if part.next.is_none() {
-            return Ok(BulkResult { matched, ..part });
+            return Ok((BulkResult { matched, ..part }, targets));
         }
         query.cursor = part.next;
         global.hint(&format!("counted {matched} so far"));
@@ -158,7 +167,7 @@ async fn preview(
 async fn apply(
     mut query: InstanceQuery,
     request: &BulkRequest,
-    preview: BulkResult,
+    (preview, mut targets): (BulkResult, &[BulkTarget]),
     global: &Global,
 ) -> Result<BulkResult, Failed> {
     let (client, expected) = (Client::of(global), preview.matched);
@@ -178,7 +187,11 @@ async fn apply(
     query.created_before = Some(preview.created_before.clone());
     let mut total = BulkResult { matched: 0, ..preview };
     loop {
-        let part = match client.send(api::act_on_instances(&global.hub, &query, request)).await {
+        let (batch, rest) = targets.split_at(targets.len().min(PAGE));
+        targets = rest;
+        let request =
+            BulkRequest { instances: Some(batch.to_vec()), more: Some(!rest.is_empty()), ..request.clone() };
+        let part = match client.send(api::act_on_instances(&global.hub, &query, &request)).await {
             Ok(part) => part.value,
             Err(failed) if failed.exit() == Exit::RefusedForSafety => {
                 return Err(failed

@@ -30,6 +30,9 @@ pub(crate) struct Rewind {
     /// Reset even if external events of sub-orchestrations cannot be delivered again
     #[arg(long, requires = "to")]
     allow_event_loss: bool,
+    /// Rewind even if a sub-orchestration starts from its beginning, or the code may have caught a retried failure
+    #[arg(long, conflicts_with = "to")]
+    allow_repeats: bool,
 }
 
 const REWOUND: &[Column<Outcome<Done>>] = &[
@@ -50,12 +53,19 @@ const STEPS: &[Column<RewindStep>] = &[
 
 impl Rewind {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
-        let Self { targets: Targets { selection, reason }, all_failures, to, relock, allow_event_loss } =
-            self;
+        let Self {
+            targets: Targets { selection, reason }, all_failures, to, relock, allow_event_loss, ..
+        } = self;
+        let allow_repeats = self.allow_repeats.then_some(true);
         if selection.is_filter() {
             let all_failures = Some(all_failures);
-            let request =
-                BulkRequest { action: BulkAction::Rewind, reason, all_failures, ..Default::default() };
+            let request = BulkRequest {
+                action: BulkAction::Rewind,
+                reason,
+                all_failures,
+                allow_repeats,
+                ..Default::default()
+            };
             return selection.apply(request, global).await;
         }
         let (ids, reason) = (batch::ids(selection.ids)?, api::Reason { reason });
@@ -64,6 +74,7 @@ impl Rewind {
             to,
             relock: relock.then_some(true),
             allow_event_loss: allow_event_loss.then_some(true),
+            allow_repeats,
             ..RewindQuery::default()
         };
         if selection.dry_run || to.is_some() {

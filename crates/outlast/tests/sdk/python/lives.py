@@ -216,7 +216,7 @@ def a_rewind_reaches_the_children(server):
 
 
 @scenario
-def a_rewind_creates_a_purged_child_again(server):
+def a_rewind_that_needs_a_purged_child_is_refused(server):
     flaky = Flaky()
     activity = flaky.activity()
 
@@ -231,10 +231,7 @@ def a_rewind_creates_a_purged_child_again(server):
         instance = server.start(parent)
         failed(server, instance)
         assert server.client.purge_orchestration(f"{instance}-child").deleted_instance_count == 1
-        flaky.broken = set()
-        server.client.rewind_orchestration(instance)
-        assert server.output(instance) == "work"
-        assert server.client.purge_orchestration(instance, recursive=True).deleted_instance_count == 2
+        refused(grpc.StatusCode.FAILED_PRECONDITION, lambda: server.client.rewind_orchestration(instance))
 
 
 @scenario

@@ -378,4 +378,19 @@ super::codes! { REQUEST_CODES
         "Nothing was changed."
         "Reset to a later event, or pass `--allow-event-loss` (`allow_event_loss=true`) and raise the missing events again."
     }
+    Error REWIND_REPEATS_WORK "OL-2240" "rewind may repeat work" {
+        "A sub-orchestration that the rewind needs was purged or terminated, and would start from its beginning. Or the code may have caught a failure that the rewind would retry."
+        "Nothing was changed."
+        "Restore a purged sub-orchestration, or reset with `--to` to keep a caught failure. If the work may run again, use `outlast instance rewind ID --allow-repeats` (`allow_repeats=true`)."
+    }
+    Error FIRST_INPUT_GONE "OL-2241" "instance cannot be restarted from its beginning" {
+        "The instance has continued as new, which replaced its input. A restart would run only what followed the last continue-as-new."
+        "Nothing was changed."
+        "Start a new instance with the original input. To run only the last part again, use `outlast instance restart ID --latest-input` (`latest_input=true`)."
+    }
+    Error CHANGED_SINCE_PREVIEW "OL-2242" "instance may not have been in the preview" {
+        "A bulk action did not list the previewed instances, and this match has changed since its `created_before`."
+        "The instance was left alone."
+        "Preview the action again, and pass the `instances` of the preview when you apply it."
+    }
 }
