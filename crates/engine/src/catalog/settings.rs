@@ -23,7 +23,7 @@ use crate::rows::{KeyBuilder, Loaded, Needs, Range, Transaction, WorkingSet, dec
 
 /// The highest cluster version that this build supports. Policies and the `…_SINCE` constants gate
 /// features on it.
-pub const CLUSTER_VERSION: u32 = 6;
+pub const CLUSTER_VERSION: u32 = 7;
 /// The version that a cluster uses until its nodes agree on a later one. Edition 2 nodes report it
 /// when joining.
 pub const CLUSTER_VERSION_OLDEST: u32 = 1;
