@@ -9,6 +9,8 @@ use crate::{Hub, HubLink};
 operations! {
     /// Returns the status of the responding node.
     fn status() -> NodeStatus = GET "/api/v1/status";
+    /// Confirms that the responding node's clock is right.
+    fn confirm_clock() -> () = POST "/api/v1/clock/confirm";
     /// Lists this node's pending and recent queued writes.
     fn list_queued() -> QueuedWriteList = GET "/api/v1/queued";
     /// Resends a queued write whose outcome is unknown.

@@ -107,7 +107,7 @@ async fn create(State(app): State<App>, Json(new): Json<NewCredential>) -> Resul
         ));
     }
     let expires = new.expires_at.as_deref().map(|text| {
-        let time = resolve_time("expires_at", text, app.api.wall());
+        let time = resolve_time("expires_at", text, app.api.now());
         time.map_err(|error| Problem::new(&codes::BODY_INVALID, error.to_string()))
     });
     // Two ids are 256 random bits.
@@ -187,7 +187,7 @@ fn refused(refusal: Refusal, name: &str, count: usize) -> Problem {
 )]
 async fn approvals(State(app): State<App>) -> Result<JsonBody<ApprovalList>, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
-    let now = app.api.wall();
+    let now = app.api.now();
     let mut waiting = app.node()?.catalog().approvals().await?;
     waiting.retain(|row| Timestamp::from(row.expires) > now);
     Ok(JsonBody(ApprovalList { schema: SCHEMA, approvals: waiting.into_iter().map(approval).collect() }))

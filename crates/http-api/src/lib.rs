@@ -8,6 +8,7 @@ mod access;
 mod admission;
 mod backup;
 mod body_shape;
+mod clock;
 mod cluster;
 mod collections;
 mod convert;

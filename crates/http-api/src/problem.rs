@@ -168,6 +168,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::CLUSTER_LOCKED, StatusCode::CONFLICT),
     (&codes::PLAN_OUTDATED, StatusCode::CONFLICT),
     (&codes::SPECIFICATION_CONTRADICTED, StatusCode::CONFLICT),
+    (&codes::CLOCK_WRONG, StatusCode::CONFLICT),
     (&codes::APPROVAL_MISSING, StatusCode::CONFLICT),
     (&codes::APPROVAL_IMPOSSIBLE, StatusCode::CONFLICT),
     (&codes::PLACEMENT_POLICY_REFUSED, StatusCode::CONFLICT),

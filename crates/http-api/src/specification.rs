@@ -147,7 +147,7 @@ impl planner::PlanContext for App {
     type Error = Problem;
 
     fn now(&self) -> Timestamp {
-        self.api.wall()
+        self.api.now()
     }
 
     async fn lease_status(&self, hub: String) -> Result<LeaseStatus, Problem> {

@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use operations::admin::diagnosis::findings;
 use operations::admin::locks;
 use operations::admin::warnings::{
-    catalog_unavailable, clock_wrong, contested, degraded, ending, not_serving, of_locks, of_others,
+    catalog_unavailable, contested, degraded, ending, not_serving, of_clock, of_locks, of_others,
     of_ownership, of_queue, of_refused, of_work, one_domain, recovering_warning, removed, silent, slow,
     unknown_hubs, warning, without_backup,
 };
@@ -55,7 +55,7 @@ impl NodeApi {
             warning(&codes::OIDC_UNAVAILABLE, format!("cannot fetch the OIDC provider's keys: {why}"))
         }));
         warnings.extend(recovering_warning(node));
-        warnings.extend(clock_wrong(node));
+        warnings.extend(of_clock(node));
         warnings.extend(of_queue(node.queued(), &views));
         let nodes = node.catalog().cached();
         let absent = node.absent(&nodes.nodes);
@@ -130,7 +130,7 @@ impl NodeApi {
             tokio::join!(biased; fail_fast::around(Duration::ZERO, self.hubs_soon()), recoveries, work);
         silent.extend(recoveries.into_iter().flatten());
         let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
-        let ending = health::ending(&self.metrics, self.platform.clock.wall());
+        let ending = health::ending(&self.metrics, self.clock().wall());
         let mut standing = health::standing(&self.config, &self.metrics);
         standing.extend(self.node.get().and_then(|node| node.shortage_condition()));
         standing.extend(self.node.get().into_iter().flat_map(|node| node.tasks().conditions()));

@@ -4,6 +4,7 @@
 //! - [`catalog`] reads, changes and watches the catalog; [`jobs`] drives work whose state is kept there
 //! - [`replicas`] opens, checks, repairs and seals local replicas
 //! - [`cluster`] follows membership and holds the node lease; [`leases`] moves app leases
+//! - [`time`] decides when the clock can be trusted
 //! - [`lifecycle`] starts and stops the node. The listeners are in `ingress` and `http-api`
 
 pub mod catalog;
@@ -25,6 +26,7 @@ pub mod schedules;
 mod survey;
 #[doc(hidden)]
 pub mod testing;
+pub mod time;
 pub mod worker_connections;
 
 use std::collections::BTreeMap;
@@ -33,6 +35,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
 use std::thread::JoinHandle;
 
 use engine::id::HubId;
+use engine::serving::clocks::AGREES;
 use futures_util::future::BoxFuture;
 use partition::address::Delivery;
 use partition::budget::Budget;
@@ -292,11 +295,12 @@ impl Node {
         let (me, links) = (place.gateway.me(), place.gateway.links().clone());
         let kept = cluster::lineages::read(&*platform.disk, &directory);
         let kept = kept.map_err(system("read the lineage file"))?;
-        let leasing = Leasing::new(config.serving, (me, links), Arc::clone(&platform.clock), kept);
+        let time = time::open(&config, &platform);
+        let leasing = Leasing::new(config.serving, (me, links), Arc::clone(&platform.clock), time, kept);
         place.gateway.serves_while(leasing.serving.clone(), metrics.log.disk_full.clone());
         let (on, short) = ((Arc::clone(&platform.disk), directory.clone()), metrics.log.disk_full.clone());
         let disk_space = DiskBudget::new(on, &config.storage, Arc::clone(&place.gateway), short);
-        let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.agreed_clock());
+        let queued = Queued::open(Arc::clone(&platform.disk), &directory, leasing.time.clock_within(AGREES));
         let volatile = VolatileStorage::open(&config, &platform, place.gateway.links().are_some());
         let peer_handler = Arc::new(PeerHandler::new(registry.clone(), snapshots.clone(), leasing));
         let catalog = CatalogClient::new(&place.gateway, &peer_handler, &metrics, &platform.disk, directory);

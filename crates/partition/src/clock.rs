@@ -5,10 +5,10 @@
 //! the wall clock catches up: log time never decreases, and stopping it would stop every timer.
 //!
 //! If a quorum of seed nodes shows that this node's clock is wrong, their time applies immediately,
-//! in either direction (`node::cluster::node_lease`).
+//! in either direction. So does the beginning or end of a hold (`node::time`).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use engine::serving::clocks::AGREES;
@@ -20,41 +20,98 @@ use super::mutants;
 /// A wall clock that is this far ahead of where the monotonic clock puts it has jumped.
 const JUMP_MAX: Duration = Duration::from_millis(500);
 
-/// Shared cluster time, according to a quorum of seed nodes.
-///
-/// Holds their wall-clock time at the origin of this node's monotonic clock, in microseconds since
-/// 1970; 0 if unknown.
+/// What overrules the wall clock: the time of a quorum of seed nodes, or else a held time. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct AgreedTime(Arc<AtomicU64>);
+pub struct AgreedTime(Arc<Overrides>);
+
+#[derive(Debug, Default)]
+struct Overrides {
+    /// The seed nodes' time at the origin of this node's monotonic clock.
+    began: AtomicTime,
+    /// The held time at that origin.
+    held: AtomicTime,
+    ceiling: AtomicTime,
+    /// Counts the changes that stamps follow at once, whatever their size.
+    steps: AtomicU64,
+}
+
+/// An optional time since 1970, in microseconds; 0 is none.
+#[derive(Debug, Default)]
+struct AtomicTime(AtomicU64);
+
+impl AtomicTime {
+    fn get(&self) -> Option<Duration> {
+        Some(self.0.load(Ordering::Acquire)).filter(|micros| *micros > 0).map(Duration::from_micros)
+    }
+
+    /// Returns whether it has changed.
+    fn set(&self, time: Option<Duration>) -> bool {
+        let micros = time.map_or(0, |time| crate::serving::micros(time).max(1));
+        self.0.swap(micros, Ordering::AcqRel) != micros
+    }
+}
 
 impl AgreedTime {
     /// See [`engine::serving::clocks::Clocks::began`].
     pub fn set(&self, began: Option<Duration>) {
-        let micros = began.map_or(0, |began| u64::try_from(began.as_micros()).unwrap_or(0));
-        self.0.store(micros, Ordering::Relaxed);
+        self.0.began.set(began);
     }
 
     /// Whether the seed nodes have reported the time.
     pub fn is_known(&self) -> bool {
-        self.0.load(Ordering::Relaxed) > 0
+        self.0.began.get().is_some()
+    }
+
+    /// Ignores the clock and fires no timer. Time continues from `began`, at the origin of the monotonic clock.
+    pub fn hold(&self, began: Option<Duration>) {
+        if self.0.held.set(began) {
+            self.step();
+        }
+    }
+
+    /// See [`Self::hold`].
+    pub fn is_held(&self) -> bool {
+        self.0.held.get().is_some()
+    }
+
+    /// Makes the stamps adopt [`Self::wall`] without slewing.
+    pub fn step(&self) {
+        self.0.steps.fetch_add(1, Ordering::Release);
+    }
+
+    fn steps(&self) -> u64 {
+        self.0.steps.load(Ordering::Acquire)
+    }
+
+    /// See [`Self::ceiling`].
+    pub fn set_ceiling(&self, ceiling: Option<Duration>) {
+        self.0.ceiling.set(ceiling);
+    }
+
+    /// The latest time for an entry of a replicated catalog, which leads before the seed nodes can report the time.
+    pub fn ceiling(&self) -> Option<Timestamp> {
+        self.0.ceiling.get().map(timestamp)
     }
 
     fn at(&self, monotonic: Duration) -> Option<Duration> {
-        let began = self.0.load(Ordering::Relaxed);
-        (began > 0).then(|| Duration::from_micros(began) + monotonic)
+        Some(self.0.began.get().or_else(|| self.0.held.get())? + monotonic)
     }
 
-    /// If the wall clock is wrong, its offset and whether it is ahead.
+    /// If the seed nodes show that the wall clock is wrong, its offset and whether it is ahead.
     pub fn error(&self, clock: &dyn Clock) -> Option<(Duration, bool)> {
-        let (wall, agreed) = (clock.wall(), self.at(clock.monotonic())?);
+        let (wall, agreed) = (clock.wall(), self.0.began.get()? + clock.monotonic());
         let by = wall.abs_diff(agreed);
         (by > AGREES).then_some((by, wall > agreed))
     }
 
-    /// The wall-clock time, or the cluster time if the wall clock is wrong.
+    /// The wall-clock time, unless it is overruled.
     pub fn wall(&self, clock: &dyn Clock) -> Duration {
-        let wall = clock.wall();
-        self.at(clock.monotonic()).filter(|agreed| wall.abs_diff(*agreed) > AGREES).unwrap_or(wall)
+        self.wall_within(clock, AGREES)
+    }
+
+    fn wall_within(&self, clock: &dyn Clock, lead_max: Duration) -> Duration {
+        let (wall, tolerance) = (clock.wall(), if self.is_known() { AGREES } else { lead_max });
+        self.at(clock.monotonic()).filter(|agreed| wall.abs_diff(*agreed) > tolerance).unwrap_or(wall)
     }
 }
 
@@ -63,11 +120,13 @@ impl AgreedTime {
 pub struct AgreedClock {
     pub own: Arc<dyn Clock>,
     pub agreed: AgreedTime,
+    /// A held time overrules a clock that is further past it.
+    pub lead_max: Duration,
 }
 
 impl Clock for AgreedClock {
     fn wall(&self) -> Duration {
-        self.agreed.wall(&*self.own)
+        self.agreed.wall_within(&*self.own, self.lead_max)
     }
 
     fn monotonic(&self) -> Duration {
@@ -86,18 +145,24 @@ pub struct StampClock {
     last_wall: Duration,
     last_monotonic: Duration,
     jumped: bool,
+    /// The number of [`AgreedTime::step`]s that it has followed.
+    steps: u64,
 }
 
 impl StampClock {
     /// Trusts the current wall clock until a quorum of seed nodes disagrees with it.
     pub fn new(clock: Arc<dyn Clock>, agreed: AgreedTime) -> Self {
-        let (last_wall, last_monotonic) = (clock.wall(), clock.monotonic());
-        Self { clock, agreed, last_wall, last_monotonic, jumped: false }
+        let (steps, last_wall, last_monotonic) = (agreed.steps(), agreed.wall(&*clock), clock.monotonic());
+        Self { clock, agreed, last_wall, last_monotonic, jumped: false, steps }
     }
 
-    /// Adopts the seed quorum's time if the stamps disagree with it. On `true`, all deadlines must
+    /// Follows a step, or adopts the seed quorum's time if the stamps disagree with it. On `true`, all deadlines must
     /// be recomputed.
     pub fn correct(&mut self) -> bool {
+        if self.steps != self.agreed.steps() {
+            *self = Self::new(Arc::clone(&self.clock), self.agreed.clone());
+            return true;
+        }
         if !self.agreed.is_known() || mutants::active("time-of-one-clock") {
             return false;
         }
@@ -119,7 +184,7 @@ impl StampClock {
         let wall = agreed.unwrap_or(wall);
         let stamp = if wall > expected + JUMP_MAX {
             self.report(wall - expected);
-            expected + passed / 10
+            (expected + passed / 10).min(wall)
         } else if wall < expected {
             (self.last_wall + slower(passed)).max(wall)
         } else {
@@ -202,6 +267,21 @@ impl LogTime {
     }
 }
 
+/// How far a replica's log was ahead when it last began to lead, for health. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct LogLead(Arc<Mutex<LogTime>>);
+
+impl LogLead {
+    pub(super) fn set(&self, time: LogTime) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = time;
+    }
+
+    /// How far log time is ahead of the node's time `now`.
+    pub fn at(&self, now: Timestamp) -> Duration {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).ahead(now)
+    }
+}
+
 /// Converts wall-clock time to a log timestamp.
 pub fn timestamp(since_1970: Duration) -> Timestamp {
     let seconds = i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX);
@@ -264,6 +344,8 @@ mod tests {
         clock.jump_wall(NOW + HOUR);
         clock.advance(Duration::from_secs(10));
         assert_eq!((stamps.correct(), stamps.now()), (false, timestamp(NOW + Duration::from_secs(11))));
+        clock.advance(24 * HOUR);
+        assert_eq!(stamps.now(), timestamp(clock.wall()), "an idle runner does not overshoot");
     }
 
     /// A thread that loses its CPU after the next reading of either clock.

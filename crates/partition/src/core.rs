@@ -92,6 +92,8 @@ pub struct Partition {
     /// Log time and node time. All other times here are log time.
     pub(super) time: LogTime,
     pub(super) node_time: Timestamp,
+    /// The node's ceiling for stamps. It is read at the end of a batch, so the next batch's time is already corrected.
+    pub(super) ceiling: Option<Timestamp>,
     pub(super) log_space: LogSpace,
     pub(super) is_stalled: bool,
     /// Remaining ticks during which it sends nothing; see [`Event::PauseLeader`].
@@ -214,6 +216,7 @@ impl Partition {
             row_share: tuning.working_set.share(),
             change_share: tuning.changes.share(),
             waiting: Waiting::new(&tuning.backpressure),
+            ceiling: tuning.time.ceiling(),
             tuning,
             lineage,
             applied,
@@ -257,6 +260,7 @@ impl Partition {
         if let Event::TimeSet = event {
             // The log's offset from the wrong time does not apply to the corrected one.
             self.time = LogTime::default();
+            self.tuning.log_lead.set(self.time);
         }
         let now = self.observe_time(now);
         let leadership = self.update_leadership(Some(&event), now, outputs);
@@ -277,6 +281,7 @@ impl Partition {
             self.halt(halt, outputs);
         }
         outputs.wake_at = outputs.wake_at.map(|at| self.time.reaches(at, node_time));
+        self.ceiling = self.tuning.time.ceiling();
     }
 
     /// After [`Self::settle`], takes over the deadline of briefly deferred records, so that the core needs no

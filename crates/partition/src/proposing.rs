@@ -13,7 +13,7 @@ use engine::time::Timestamp;
 use super::core::{Halt, LogSpace, Partition};
 use super::joining::joins;
 use super::leader::AwaitingCommit;
-use super::machine::{Applied, Entry};
+use super::machine::{Applied, Entry, Machine};
 use super::messages::{Outcome, Outputs, Perform, Request, Settled, Ticket, Unavailable};
 use super::mutants;
 use crate::dispatch::{Ended, Work};
@@ -110,7 +110,10 @@ impl Partition {
             self.defer_refused(tickets, &Unavailable::NotLeading, now, outputs);
             return Ok(());
         }
-        let at = self.last_at.max(now);
+        // A partition waits for the node lease, which brings the time. A lone voter has no other clock to wait for.
+        let ceiling =
+            self.ceiling.filter(|_| self.machine == Machine::Catalog && !self.group.is_lone_voter());
+        let at = self.last_at.max(ceiling.map_or(now, |ceiling| now.min(ceiling)));
         let entry = self.machine.entry(at, self.tuning.agreed.cluster_version(), request);
         let data = entry.encode();
         if data.len() > limits::ENTRY_BYTES_MAX {
@@ -259,6 +262,8 @@ impl Partition {
                     leader.hold(index, AwaitingCommit::Perform(Perform::StartDropped(id)))
                 }
                 Effect::FeedGrew(by) => leader.hold(index, AwaitingCommit::Perform(Perform::FeedGrew(by))),
+                // The end of the hold restarts the leadership, which derives the effect again.
+                Effect::WakeAt(_) if self.tuning.time.is_held() => {}
                 Effect::WakeAt(at) => leader.wake_at(at),
                 Effect::AwaitTermination { instance, execution } => {
                     let by = self.last_at.plus(self.tuning.termination_wait);

@@ -461,7 +461,7 @@ fn warn_open(addresses: &str) {
 }
 
 fn warn_ends(node: &Node) {
-    for soon in health::ending(node.metrics(), node.platform().clock.wall()) {
+    for soon in health::ending(node.metrics(), node.clock().wall()) {
         tracing::warn!(code = soon.code.id, "{}", soon.detail);
     }
 }

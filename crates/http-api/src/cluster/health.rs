@@ -86,7 +86,7 @@ async fn show(
         node_findings,
         diagnosis: diagnosis.into_iter().chain(services).flatten().collect(),
     };
-    Ok(JsonBody(evaluate_health(inputs, policy, app.api.wall())))
+    Ok(JsonBody(evaluate_health(inputs, policy, app.api.now())))
 }
 
 fn parse_report_key(query: HealthReportQuery, layout: &Layout) -> Result<About, Problem> {

@@ -100,7 +100,7 @@ async fn list(
     read_mode: ReadMode,
 ) -> Result<JsonBody<EntityList>, Problem> {
     app.allow(Action::Read, Resource::Hub(&hub))?;
-    let filter = parse_filter(&listing, app.api.wall())?;
+    let filter = parse_filter(&listing, app.api.now())?;
     // The cursor must stay valid while a relative time moves.
     let identity = parse_filter(&listing, Timestamp::ZERO)?;
     let limit = page_size(listing.limit)?;
@@ -143,7 +143,7 @@ async fn signal(
     repeat: IdempotencyKey,
     AnyJson(input): AnyJson,
 ) -> Result<JsonBody<Done>, Problem> {
-    let at = signaling.at.map(|at| resolve_time("at", &at, app.api.wall())).transpose()?;
+    let at = signaling.at.map(|at| resolve_time("at", &at, app.api.now())).transpose()?;
     let input = parse_value("the operation's input", input)?;
     let command = signal_command(&app, &path.id, name, input, (at, repeat.request, None));
     done(&app, path, command).await

@@ -139,7 +139,7 @@ async fn policy(
     let revoked = new.revoke.as_ref().map(|of| &of.site).filter(|site| !site.is_empty());
     let taken_back: Vec<String> = new.resume.iter().chain(revoked).cloned().collect();
     let is_dry = new.dry_run;
-    let wanted = merge_policy(lease.policy.clone(), new, app.api.wall())?;
+    let wanted = merge_policy(lease.policy.clone(), new, app.api.now())?;
     // A site without nodes can still be removed from the policy, but a typo must not look like success.
     if wanted == lease.policy {
         taken_back.iter().try_for_each(|site| check_site(&layout, site))?;

@@ -173,6 +173,11 @@ impl NodeApi {
         timestamp(self.clock().wall())
     }
 
+    /// The time from which due times, expiry and filters count. Unlike [`Self::wall`], it follows a clock jump as log time does.
+    pub(crate) fn now(&self) -> Timestamp {
+        self.node.get().map_or_else(|| self.wall(), |node| node.now())
+    }
+
     pub(crate) fn fresh_id(&self) -> String {
         self.platform.fresh_id()
     }

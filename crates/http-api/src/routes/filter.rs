@@ -36,7 +36,7 @@ impl FromRequestParts<App> for Selection {
             Query::<InstanceQuery>::try_from_uri(&rest).map_err(|it| invalid(it.body_text()))?;
         let query = InstanceQuery { tag, ..query };
         Ok(Self {
-            filter: parse_filter(&query, app.api.wall())?,
+            filter: parse_filter(&query, app.api.now())?,
             identity: format!("{:?}", parse_filter(&query, Timestamp::ZERO)?),
             limit: page_size(query.limit)?,
             cursor: query.cursor,

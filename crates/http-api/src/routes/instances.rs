@@ -98,7 +98,7 @@ fn start_command(
     request: Option<RequestId>,
 ) -> Result<Command, Problem> {
     let version = new.version.filter(|version| !version.is_empty());
-    let start_at = new.start_at.map(|at| resolve_time("start_at", &at, app.api.wall())).transpose()?;
+    let start_at = new.start_at.map(|at| resolve_time("start_at", &at, app.api.now())).transpose()?;
     Ok(Command::StartOrchestration(StartOrchestration {
         instance: id.as_str().to_owned(),
         request,

@@ -22,8 +22,8 @@ use std::sync::LazyLock;
 
 use super::route_table::RouteTable;
 use super::{
-    access, backup, cluster, data_loss, entities, faults, feed, leases, links, queued, recoveries, schedules,
-    session, singletons, specification, upgrade,
+    access, backup, clock, cluster, data_loss, entities, faults, feed, leases, links, queued, recoveries,
+    schedules, session, singletons, specification, upgrade,
 };
 
 /// The routes of the admin API, one line per handler module.
@@ -31,6 +31,7 @@ pub(super) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
     RouteTable::new([
         access::routes(),
         backup::routes(),
+        clock::routes(),
         cluster::constraints::routes(),
         cluster::diagnosis::routes(),
         cluster::health::routes(),

@@ -110,7 +110,7 @@ async fn create(
 ) -> Result<Response, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = put_command(&app, &name, repeat, new, true).await?;
-    partitions::put(&*app.hub(&hub).await?, app.api.wall(), command).await?;
+    partitions::put(&*app.hub(&hub).await?, app.api.now(), command).await?;
     Ok((StatusCode::CREATED, shown(&app, hub, name).await.map_err(Problem::after_change)?).into_response())
 }
 
@@ -133,7 +133,7 @@ async fn update(
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = PutSchedule { generation, ..put_command(&app, &name, repeat, new, false).await? };
-    partitions::put(&*app.hub(&hub).await?, app.api.wall(), command).await?;
+    partitions::put(&*app.hub(&hub).await?, app.api.now(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
@@ -145,7 +145,7 @@ async fn put_command(
     create: bool,
 ) -> Result<PutSchedule, Problem> {
     let (name, request) = (parse::name(name)?, repeat.request);
-    let spec = parse::spec(new, app.api.wall())?;
+    let spec = parse::spec(new, app.api.now())?;
     // An older leader would skip the schedule.
     let is_extended =
         spec.cron.as_deref().is_some_and(|text| Cron::parse(text).is_ok_and(|it| it.is_extended()));
@@ -172,7 +172,7 @@ async fn delete(
 ) -> Result<StatusCode, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = change_command(&name, repeat.request, Change::Delete(DeleteSchedule {}))?;
-    partitions::change(&*app.hub(&hub).await?, app.api.wall(), command).await?;
+    partitions::change(&*app.hub(&hub).await?, app.api.now(), command).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -201,7 +201,7 @@ async fn pause(
         return Err(Problem::new(&codes::BODY_INVALID, "reason has more than 1,024 bytes"));
     }
     let command = change_command(&name, repeat.request, Change::Pause(PauseSchedule { reason }))?;
-    partitions::change(&*app.hub(&hub).await?, app.api.wall(), command).await?;
+    partitions::change(&*app.hub(&hub).await?, app.api.now(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
@@ -220,7 +220,7 @@ async fn resume(
 ) -> Result<JsonBody<Schedule>, Problem> {
     app.allow(Action::Write, Resource::Hub(&hub))?;
     let command = change_command(&name, repeat.request, Change::Resume(ResumeSchedule::default()))?;
-    partitions::change(&*app.hub(&hub).await?, app.api.wall(), command).await?;
+    partitions::change(&*app.hub(&hub).await?, app.api.now(), command).await?;
     shown(&app, hub, name).await.map_err(Problem::after_change)
 }
 
@@ -249,6 +249,6 @@ async fn trigger(
     let id = format!("{name}:{}", execution.chars().take(12).collect::<String>());
     let run = Run { instance: id.clone(), execution, ..Run::default() };
     let command = change_command(&name, repeat.request, Change::Trigger(run))?;
-    partitions::change(&*app.hub(&hub).await?, app.api.wall(), command).await?;
+    partitions::change(&*app.hub(&hub).await?, app.api.now(), command).await?;
     Ok((StatusCode::ACCEPTED, JsonBody(Triggered { schema: SCHEMA, id })).into_response())
 }

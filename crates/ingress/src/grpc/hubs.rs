@@ -8,7 +8,6 @@ use engine::catalog::{Approval, Lock};
 use engine::time::Timestamp;
 use node::{HubError, Node};
 use outlast_proto::durable_task as proto;
-use partition::clock::timestamp;
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 use tonic::{Code, Status};
@@ -67,7 +66,7 @@ async fn request_approval(node: &Arc<Node>, name: &str, by: &str) -> Result<(), 
     if !cluster_settings.needs_approval || cluster_settings.lock() == Lock::Locked {
         return Ok(());
     }
-    let now = timestamp(node.clock().wall());
+    let now = node.now();
     let is_given = |it: &Approval| {
         (&*it.by, &*it.verb, &*it.on) == (by, "remove-hub", name)
             && !it.approved_by.is_empty()

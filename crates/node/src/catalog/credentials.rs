@@ -88,7 +88,7 @@ pub struct Access {
     cache_misses: watch::Sender<u64>,
     /// How many of those misses a later refresh has covered.
     settled: watch::Sender<u64>,
-    /// The node's clock, so that credentials expire in cluster time.
+    /// The node's clock, so that credentials expire in cluster time. A held time would keep expired ones valid.
     pub clock: OnceLock<Arc<dyn Clock>>,
     /// Set at startup if OIDC is configured.
     pub oidc: OnceLock<Providers>,
@@ -148,7 +148,7 @@ impl Access {
 
     /// Refreshes the cache from the catalog.
     pub async fn submit(&self, node: &Node) -> Result<(), Unavailable> {
-        self.clock.get_or_init(|| node.clock());
+        self.clock.get_or_init(|| node.time().clock_within(Duration::MAX));
         self.learn_from(node.catalog().unless_older(node.catalog().credentials()), |on_disk, now| {
             node.cache_credentials(on_disk, now)
         })

@@ -35,7 +35,7 @@ impl Node {
 
     /// This node's current conditions, by error code.
     pub fn findings(&self) -> Vec<Finding> {
-        let ending = health::ending(&self.metrics, self.platform.clock.wall());
+        let ending = health::ending(&self.metrics, self.clock().wall());
         let finding = |Condition { code, detail }| {
             let health = if code.weight == Weight::Error { Health::Error } else { Health::Warning };
             Finding::own(code.id, health, detail)
@@ -45,6 +45,7 @@ impl Node {
         let conditions =
             health::standing(&self.config, &self.metrics).into_iter().chain(self.shortage_condition());
         let conditions = conditions.chain(self.unreplaced_volatile()).chain(self.tasks.conditions());
+        let conditions = conditions.chain(self.clock_conditions(crate::time::FAR));
         conditions.chain(ending).chain(self.queued().fault().map(broken)).map(finding).collect()
     }
 

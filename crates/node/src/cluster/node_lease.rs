@@ -14,8 +14,6 @@ use engine::serving::clocks::Clocks;
 use engine::serving::lease::{GrantOutcome, Lease};
 use engine::serving::seed::{Grant, Seed};
 use engine::serving::{Group, Lineages};
-use engine::time::Timestamp;
-use partition::clock::{AgreedClock, AgreedTime};
 use partition::messages::Event;
 use partition::mutants;
 use partition::serving::{Serving, micros, now};
@@ -31,6 +29,7 @@ use super::lineages::LineageStore;
 use crate::Node;
 use crate::catalog::layout::Layout;
 use crate::replicas::opening::CATALOG;
+use crate::time::TrustedTime;
 
 /// The nodes with a catalog replica. `None` if the layout lacks the catalog's placement.
 pub fn seeds(layout: &Layout) -> Option<BTreeSet<NodeId>> {
@@ -45,8 +44,8 @@ pub fn seeds(layout: &Layout) -> Option<BTreeSet<NodeId>> {
 #[derive(Debug)]
 pub struct Leasing {
     pub serving: Serving,
-    /// The time according to a quorum of seed nodes.
-    pub agreed: AgreedTime,
+    /// Receives the time of a quorum of seed nodes.
+    pub(crate) time: Arc<TrustedTime>,
     pub(crate) settings: config::Serving,
     pub(crate) me: NodeId,
     pub(crate) links: Links,
@@ -87,6 +86,7 @@ impl Leasing {
         settings: config::Serving,
         (me, links): (NodeId, Links),
         clock: Arc<dyn Clock>,
+        time: Arc<TrustedTime>,
         kept: LineageStore,
     ) -> Self {
         let serving =
@@ -103,10 +103,12 @@ impl Leasing {
             kept,
             confirmed_by: BTreeMap::new(),
         });
-        let agreed = AgreedTime::default();
+        if !links.are_some() {
+            time.set_alone();
+        }
         Self {
             serving,
-            agreed,
+            time,
             settings,
             me,
             links,
@@ -116,11 +118,6 @@ impl Leasing {
             opening: Mutex::default(),
             pulse: Pulse::default(),
         }
-    }
-
-    /// See [`Node::clock`].
-    pub(crate) fn agreed_clock(&self) -> Arc<dyn Clock> {
-        Arc::new(AgreedClock { own: Arc::clone(&self.clock), agreed: self.agreed.clone() })
     }
 
     /// Held while a replica opens, from its lineage check ([`Self::is_lineage_valid`]) until it is registered.
@@ -139,6 +136,9 @@ impl Leasing {
         let fences = layout.placement(CATALOG, PartitionId(0)).map(PlacementView::fences).unwrap_or_default();
         for fence in fences.iter() {
             self.enforce(fence);
+        }
+        if seeds.iter().eq([&self.me]) {
+            self.time.set_alone();
         }
         let mut inner = self.lock();
         inner.lease.learn(&fences);
@@ -206,7 +206,7 @@ impl Leasing {
 
     /// Records a seed node's wall-clock time.
     fn record_seed_time(&self, seed: NodeId, times: (Duration, Duration), wall: Duration) {
-        let was_wrong = self.agreed.error(&*self.clock).is_some();
+        let was_wrong = self.time.shared().error(&*self.clock).is_some();
         let now = self.clock.monotonic();
         let own = self.clock.wall().saturating_sub(now);
         let began = {
@@ -214,8 +214,8 @@ impl Leasing {
             inner.clocks.record_sample(seed, times, wall);
             inner.clocks.began((self.me, own), inner.lease.seeds(), now)
         };
-        self.agreed.set(began);
-        if let Some((by, ahead)) = self.agreed.error(&*self.clock).filter(|_| !was_wrong) {
+        self.time.set_agreed(began);
+        if let Some((by, ahead)) = self.time.shared().error(&*self.clock).filter(|_| !was_wrong) {
             let (code, ms) = (codes::CLOCK_WRONG.id, by.as_millis());
             tracing::error!(code, ms, ahead, "this node's clock is wrong; using the seed nodes' time");
         }
@@ -244,10 +244,6 @@ impl Leasing {
     /// Whether a lineage is still valid. The renewal task closes open replicas of ended lineages.
     pub fn is_lineage_valid(&self, group: Group, lineage: Lineage) -> bool {
         self.lock().over.count(group, lineage)
-    }
-
-    pub(crate) fn seeds(&self) -> BTreeSet<NodeId> {
-        self.lock().lease.seeds().clone()
     }
 
     /// See [`Lease::is_from_current_seeds`].
@@ -295,30 +291,6 @@ impl Node {
     /// Whether this node holds a valid node lease.
     pub fn serves(&self) -> bool {
         self.peer_handler.leasing.serving.lasts()
-    }
-
-    /// The clock for times that are written to a log or compared with one. It follows the seed nodes if the local
-    /// clock is wrong.
-    pub fn clock(&self) -> Arc<dyn Clock> {
-        self.peer_handler.leasing.agreed_clock()
-    }
-
-    /// The cluster's agreed time.
-    pub fn now(&self) -> Timestamp {
-        Timestamp::ZERO.plus(self.clock().wall())
-    }
-
-    /// Whether [`Self::clock`] is confirmed by a quorum of seed nodes, or there is no other node to ask.
-    pub(crate) fn knows_time(&self) -> bool {
-        let leasing = &self.peer_handler.leasing;
-        leasing.agreed.is_known()
-            || !leasing.links.are_some()
-            || leasing.seeds() == BTreeSet::from([leasing.me])
-    }
-
-    /// The local wall clock's offset and whether it is ahead, if a quorum of seed nodes disagrees with it.
-    pub fn clock_error(&self) -> Option<(Duration, bool)> {
-        self.peer_handler.leasing.agreed.error(&*self.platform.clock)
     }
 
     /// The names of the seed nodes without a current grant to this node, and the total number of seed nodes.

@@ -12,7 +12,6 @@ use std::time::Duration;
 use engine::catalog::{Lease, LeaseChange, Party};
 use engine::id::{HubId, InstanceId, NodeId};
 use futures_util::future::{OptionFuture, join_all};
-use partition::clock::timestamp;
 use partition::dispatch::{AbandonedItem, ItemStatus, NeededKind, Queue, SizeCheck, StandbyGaps, Whose};
 use peers::node_calls::{NodeCall, Service};
 use serde::{Deserialize, Serialize};
@@ -262,7 +261,7 @@ impl Node {
             return None;
         }
         let layout = self.catalog.cached();
-        let (sites, at) = (self.seen(&layout).eligible(), timestamp(self.clock().wall()));
+        let (sites, at) = (self.seen(&layout).eligible(), self.now());
         let choose = |changes: &[LeaseChange]| {
             choose_standby(lease, changes, report.parties(), &sites, at).map(str::to_owned)
         };

@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::Node;
 use crate::catalog::CatalogClient;
 use crate::hubs::tasks::while_led_here;
+use crate::time::TrustedTime;
 
 /// Limits how often catalog changes start a round, because a job's own commands wake it too.
 const WAKE_INTERVAL_MIN: Duration = Duration::from_millis(50);
@@ -83,7 +84,8 @@ impl JobSpec {
         }
     }
 
-    /// A job that is built when this node starts to lead the catalog, and dropped when it stops.
+    /// A job that is built when this node starts to lead the catalog, and dropped when it stops. It waits until the
+    /// seed nodes have reported the time.
     pub fn on_leader(name: impl Into<String>) -> Self {
         Self { needs_leadership: true, ..Self::on_every_node(name) }
     }
@@ -117,9 +119,10 @@ impl JobSpec {
 
     fn spawn_boxed(self, node: &Node, tasks: &Supervisor, new: NewJob) {
         let (catalog, clock) = (Arc::clone(node.catalog()), Arc::clone(&node.platform().clock));
-        let driver = Arc::new(Driver { spec: self, catalog, clock, new });
+        let driver = Arc::new(Driver { spec: self, catalog, clock, time: Arc::clone(node.time()), new });
         tasks.spawn(&driver.spec.name, &driver, |driver, task| async move {
             if driver.spec.needs_leadership {
+                driver.time.until_usable().await;
                 while_led_here(driver.catalog.member.route.clone(), || driver.run(&task)).await;
             } else {
                 driver.run(&task).await;
@@ -132,6 +135,7 @@ struct Driver {
     spec: JobSpec,
     catalog: Arc<CatalogClient>,
     clock: Arc<dyn Clock>,
+    time: Arc<TrustedTime>,
     new: NewJob,
 }
 

@@ -15,7 +15,6 @@ use engine::catalog::{self, GrantLease, Lease, LeaseCause, LeaseMove, LogPositio
 use engine::id::{HubId, PartitionId};
 use engine::partition::command::Command;
 use futures_util::future::join_all;
-use partition::clock::timestamp;
 use partition::dispatch::{Whose, WorkerCoverage};
 use partition::messages::Unavailable;
 use partition::query;
@@ -27,6 +26,7 @@ use super::sites::SiteView;
 use super::steps::{self, HubFacts, Raised, Step, Watch};
 use crate::catalog::access::audited;
 use crate::catalog::layout::Layout;
+use crate::time::TimeStatus;
 use crate::{Hub, Node};
 
 /// How long to wait for all partitions before checking that the move is still wanted.
@@ -47,7 +47,10 @@ impl Node {
         watch: &mut Watch,
         pauses: &mut Pauses,
     ) {
-        let times = (self.platform.clock.monotonic(), timestamp(self.clock().wall()));
+        if self.time().status() == TimeStatus::Unknown {
+            return;
+        }
+        let times = (self.platform.clock.monotonic(), self.now());
         let mut due = Vec::new();
         for lease in watch.leases().to_vec() {
             let Some(hub) = self.open_hub_of(HubId(lease.hub)) else {

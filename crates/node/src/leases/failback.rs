@@ -15,7 +15,6 @@ use engine::id::{HubId, PartitionId};
 use engine::time::Timestamp;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use partition::clock::timestamp;
 use runtime::auth::PROBE_HEADER;
 use runtime::observe::codes;
 use runtime::webhook::post::Outcome;
@@ -124,7 +123,7 @@ impl Node {
         let lease = hub.lease().borrow().clone()?;
         let reachable_for = now.saturating_sub(*there.get(lease.policy.preferred.as_ref()?)?);
         let facts = ReturnFacts { reachable_for, returns: 0, behind: 0, objection: None };
-        let at = timestamp(self.clock().wall());
+        let at = self.now();
         let is_ready = match may_return(&lease, at, &facts) {
             Ok(_) => true,
             // A proposed failback waits for an operator.
@@ -141,7 +140,7 @@ impl Node {
         lease: &Lease,
         facts: &ReturnFacts,
     ) -> Option<(ReturnFacts, Timestamp, BTreeSet<PartitionId>)> {
-        let at = timestamp(self.clock().wall());
+        let at = self.now();
         let (_, changes) = self.catalog.lease_and_changes(hub.id()).await.ok()?;
         let site = lease.policy.preferred.as_deref()?;
         let mut facts = ReturnFacts { returns: returns_of_lease(&changes, site, at), ..*facts };

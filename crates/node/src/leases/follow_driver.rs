@@ -10,7 +10,6 @@ use engine::catalog::{self, Command, FOLLOW_WORKERS_SINCE, Lease};
 use engine::id::HubId;
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
-use partition::clock::timestamp;
 use partition::dispatch::Sighting;
 use partition::messages::Unavailable;
 use peers::node_calls::{NodeCall, Service};
@@ -71,7 +70,7 @@ async fn poll_once(node: &Node, watches: &mut BTreeMap<u32, OwnerWatch>) {
     let answers = PRESENCE.ask_all(node, &(), ANSWER_WAIT).await;
     let layout = node.catalog.cached();
     let sites = node.seen(&layout).eligible();
-    let (now, at) = (node.platform.clock.monotonic(), timestamp(node.clock().wall()));
+    let (now, at) = (node.platform.clock.monotonic(), node.now());
     let common = Poll { observations: &[], sites: &sites, timeout: node.config.lease.silence_max, now, at };
     let (mut before, mut steps) = (std::mem::take(watches), Vec::new());
     for lease in &leases {

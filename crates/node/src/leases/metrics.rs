@@ -9,7 +9,6 @@ use std::sync::Arc;
 use engine::catalog::{Lease, LeaseCause};
 use engine::id::PartitionId;
 use engine::time::Timestamp;
-use partition::clock::timestamp;
 use runtime::observe::metrics::LeaseGauges;
 
 use crate::{Hub, Node};
@@ -24,7 +23,7 @@ impl Node {
         self.metrics.leases.silent.set(i64::try_from(silent).unwrap_or(i64::MAX));
         let sites = layout.nodes.iter().map(|node| node.site.clone());
         let sites: BTreeSet<String> = sites.chain([self.gateway().site().to_owned()]).collect();
-        let now = timestamp(self.clock().wall());
+        let now = self.now();
         let see = |hub: &Arc<Hub>| {
             // An isolated node's stale lease would keep alerts firing for a hub that has recovered.
             let lease = hub.lease().borrow().clone().filter(|_| self.gateway().serves());

@@ -31,6 +31,7 @@ pub fn spawn_member(node: &Arc<Node>, about: Option<RegisterNode>) {
     tasks.spawn("work report calls", node, |node, _| async move { work_reports::serve(&node).await });
     tasks.spawn("worker list calls", node, |node, _| async move { workers::serve(&node).await });
     tasks.spawn("trend calls", node, |node, _| async move { trend::serve(&node).await });
+    tasks.spawn("trusted time", node, |node, _| crate::time::keep_time(node));
     tasks.spawn("clock jumps", node, |node, _| super::continuity::watch_clock(node));
     tasks.spawn("trend samples", node, |node, _| async move { trend::keep_sampling(&node).await });
     tasks.spawn("app leases", node, leases::run);
@@ -42,6 +43,7 @@ pub fn spawn_member(node: &Arc<Node>, about: Option<RegisterNode>) {
 pub fn spawn_standalone(node: &Arc<Node>) {
     let tasks = node.tasks();
     JobSpec::on_every_node("layout").spawn(node, tasks, node, |node| PublishLayout { node, last_read: None });
+    tasks.spawn("trusted time", node, |node, _| crate::time::keep_time(node));
     tasks.spawn("clock jumps", node, |node, _| super::continuity::watch_clock(node));
     tasks.spawn("trend samples", node, |node, _| async move { trend::keep_sampling(&node).await });
     tasks.spawn("hub sync", node, |node, _| follow_late_changes(node));

@@ -50,7 +50,7 @@ impl Node {
         }
         for number in 0..self.runner_count() {
             let clock = Arc::clone(&self.platform.clock);
-            let agreed = self.peer_handler.leasing.agreed.clone();
+            let agreed = self.time().shared().clone();
             let runner_handle = RunnerHandle::new(Runner::new(Arc::clone(&clock), agreed));
             self.runners.push(runner_handle.clone());
             threads

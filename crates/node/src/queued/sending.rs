@@ -50,7 +50,7 @@ pub fn spawn(node: &Arc<Node>, tasks: &Supervisor) {
 
 /// Runs one round for a partition. Returns whether more writes could be sent immediately.
 async fn send(node: &Node, place: (u32, u32)) -> Result<bool, QueueError> {
-    if node.knows_time() {
+    if node.time().trusted().is_some() {
         node.queued().change(Store::trust_clock);
     }
     node.queued().change(Store::persist_unknown_outcomes)?;

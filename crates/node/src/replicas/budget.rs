@@ -39,7 +39,7 @@ impl Node {
         self.metrics.log.volatile_bytes.set(i64::try_from(self.volatile.used_bytes()).unwrap_or(i64::MAX));
         self.queued.measure(&self.metrics.partitions);
         self.measure_leases();
-        self.metrics.backups.measure(self.now());
+        self.metrics.backups.measure(self.time_of_day());
         let closed = self.closed_hubs.lock().unwrap_or_else(PoisonError::into_inner).clone();
         // Gauges are labelled by hub name, which another hub may have reused.
         closed

@@ -184,8 +184,9 @@ impl Node {
         let options = storage::tables::Options { cache_bytes: self.pages_of(machine), ..Default::default() };
         let origin = links.as_ref().and_then(|hub| hub.origin.as_ref());
         let (group, tables) = self.open_storage(key, replica_spec, origin, &options)?;
-        let disk = self.disk_of(hub);
-        let core = Partition::open(Parts {
+        let io = (self.disk_of(hub), self.gateway().links().clone());
+        let replica_handle = Arc::new(ReplicaHandle::new((hub, partition), key, (path, options), io));
+        let mut core = Partition::open(Parts {
             machine,
             group,
             tables,
@@ -193,16 +194,14 @@ impl Node {
             tuning: Tuning {
                 gate: links.as_ref().map(|hub| Arc::clone(&hub.gate)),
                 feed: links.as_ref().and_then(|hub| hub.feed.clone()),
+                log_lead: replica_handle.log_lead.clone(),
                 ..self.tuning(hub, machine, mode)
             },
         })?;
-        let replica_handle = ReplicaHandle::new(
-            (hub, partition),
-            key,
-            (path, options),
-            (disk, self.gateway().links().clone()),
-        );
-        let replica_handle = Arc::new(replica_handle);
+        // An unreadable row halts the replica once it runs.
+        if let Ok(meta) = core.meta() {
+            self.time().observe_stored(meta.at);
+        }
         replica_handle.holds(&core.tables());
         replica_spec.others.iter().for_each(|(replica, node)| replica_handle.learn(*replica, *node));
         // The catalog no longer lists an outgoing replica's node, although it may block a new replica there.
@@ -328,6 +327,7 @@ impl Node {
         };
         Tuning {
             serving,
+            time: self.time().shared().clone(),
             agreed: self.gateway().agreed().clone(),
             working_set: self.working_set.clone(),
             changes: if self.volatile.holds(hub) { &self.volatile.changes } else { &self.changes }.clone(),

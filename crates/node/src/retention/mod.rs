@@ -1,7 +1,7 @@
 //! Purges finished instances that are older than their hub's retention period (`hubs.retention`).
 //!
 //! One task per locally led partition scans finished instances, oldest first, and reads only those that are
-//! due. The local clock only selects candidates. The partition rechecks their age by log time, so a clock
+//! due. Trusted time only selects candidates. The partition rechecks their age by log time, so a clock
 //! jump or a rerun instance cannot cause an early purge.
 
 #[cfg(test)]
@@ -17,7 +17,6 @@ use engine::partition::effect::Reply;
 use engine::time::Timestamp;
 use futures_util::future::join_all;
 use partition::PURGE_FILTER_SINCE;
-use partition::clock::timestamp;
 use partition::messages::Unavailable;
 use partition::query;
 use prost::Message as _;
@@ -76,6 +75,7 @@ impl Purger {
     async fn go(self) {
         let task =
             self.node.tasks().reporter(&format!("retention of {}/{}", self.hub.name(), self.partition.0));
+        self.node.time().until_known().await;
         loop {
             let pause = if let Err(why) = self.purge_due().await {
                 RETRY.delay(task.failed(&why), None)
@@ -111,14 +111,15 @@ impl Purger {
 
     /// Purges the instances that are due.
     async fn purge_due(&self) -> Result<(), Unavailable> {
-        // An older node would ignore the age filter, and an unconfirmed clock may have been wrong since startup.
-        if self.node.gateway().agreed().cluster_version() < PURGE_FILTER_SINCE || !self.node.knows_time() {
+        let Some(now) = self.node.time().trusted() else { return Ok(()) };
+        // An older node would ignore the age filter.
+        if self.node.gateway().agreed().cluster_version() < PURGE_FILTER_SINCE {
             return Ok(());
         }
         if self.may_not_be_meant().await? {
             return Ok(());
         }
-        let due = timestamp(self.node.clock().wall()).minus(self.keep);
+        let due = now.minus(self.keep);
         let (mut after, mut limit) = (None, PAGE);
         loop {
             let began = self.node.clock().monotonic();

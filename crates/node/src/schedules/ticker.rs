@@ -38,6 +38,7 @@ async fn tick_hub(node: Arc<Node>, hub: Arc<Hub>) {
 }
 
 async fn tick_partition(ticks: Arc<Ticks>, partition: PartitionId) {
+    ticks.node.time().until_known().await;
     let Some(moves) = ticks.hub.schedule_moves(partition) else { return };
     let mut ticker = Ticker::new(&ticks, partition);
     let task = ticks.node.tasks().reporter(&format!("schedules of {}/{}", ticks.hub.name(), partition.0));

@@ -30,7 +30,12 @@ pub fn warning(code: &codes::Code, detail: String) -> Warning {
 }
 
 /// For each code, what is unavailable and what still works.
-const DEGRADED: [(&codes::Code, &str, &str); 3] = [
+const DEGRADED: [(&codes::Code, &str, &str); 4] = [
+    (
+        &codes::CLOCK_UNCONFIRMED,
+        "timers, schedules and retention",
+        "requests, work without timers, and backups",
+    ),
     (
         &codes::NOT_SERVING,
         "orchestrations that this node leads, and all calls to it",
@@ -261,11 +266,9 @@ fn without_seeds((missing, seeds): &(Vec<String>, usize)) -> Warning {
     warning(&codes::NOT_SERVING, detail)
 }
 
-/// Warns about clock skew.
-pub fn clock_wrong(node: &Node) -> Option<Warning> {
-    let (by, ahead) = node.clock_error()?;
-    let way = if ahead { "ahead of" } else { "behind" };
-    Some(warning(&codes::CLOCK_WRONG, format!("the clock is {} {way} that of most seed nodes", span(by))))
+/// Warns about the clock and log time.
+pub fn of_clock(node: &Node) -> impl Iterator<Item = Warning> {
+    node.clock_conditions(Duration::ZERO).into_iter().map(|it| warning(it.code, it.detail))
 }
 
 /// Warns about a slow disk or slow links.

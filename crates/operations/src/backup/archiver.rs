@@ -168,7 +168,7 @@ impl Leader {
         let mut inherited = None;
         loop {
             if let Ok(status) = self.local_status().await {
-                let (now, inherited) = (node.now(), *inherited.get_or_insert(status.exposed_since()));
+                let (now, inherited) = (node.time_of_day(), *inherited.get_or_insert(status.exposed_since()));
                 let problem = problem(hub, &status, &[], now, config.rpo_warning);
                 if reporter.report(self.exposed_since(&status, inherited, now), problem.clone()) {
                     match &problem {
@@ -297,7 +297,7 @@ pub(super) fn problem(
 
 impl Host for Leader {
     fn now(&self) -> Timestamp {
-        self.service.now()
+        self.service.node().now()
     }
 
     fn monotonic(&self) -> Duration {

@@ -31,9 +31,9 @@ pub(super) struct ClockWatch<'a> {
 impl ClockWatch<'_> {
     /// Notes a difference between log time and the clock, unless it is what remains of the last one.
     async fn check(&self, local: &MaintenanceStatus) -> Result<(), Unavailable> {
-        let before = self.node.now();
+        let before = self.node.time_of_day();
         let new = |log: Moment| {
-            let skew = Skew::between(before, log.into(), self.node.now());
+            let skew = Skew::between(before, log.into(), self.node.time_of_day());
             skew.filter(|it| self.seen.borrow().last.is_none_or(|last| !last.explains(*it)))
         };
         if new(local.now).is_some() {

@@ -49,7 +49,7 @@ async fn ask_majority(node: &Node, partition: (HubId, PartitionId)) -> Vec<Optio
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-    let silent = DiskEvidence { since: node.now().into(), before_jump: None };
+    let silent = DiskEvidence { since: node.time_of_day().into(), before_jump: None };
     ask_replicas(node, partition).await.into_iter().map(|it| it.or(Some(silent))).collect()
 }
 
@@ -68,7 +68,7 @@ impl DiskCheck {
         (archive, status): (&Archive, &MaintenanceStatus),
         last: Option<Self>,
     ) -> Result<Self, Error> {
-        let check = Self { at: node.now(), own: own_evidence(node) };
+        let check = Self { at: node.time_of_day(), own: own_evidence(node) };
         // A machine that is resumed from a snapshot keeps its leadership.
         if last.is_none_or(|it| it.own != check.own) {
             let checked = last.map(|it| it.at);

@@ -56,7 +56,7 @@ pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBack
             let status = status.as_ref().filter(|it| {
                 it.state.config.archive == view.backup.archive && it.state.progress.snapshot > 0
             })?;
-            let now = node.now();
+            let now = node.time_of_day();
             match status.exposed_by_clock(now) {
                 Some(since) => (!status.is_ahead_of(now)).then(|| now.since(since)),
                 None => Some(Duration::ZERO),
@@ -66,9 +66,13 @@ pub fn status<'a>(node: &'a Node, name: &'a str) -> BoxFuture<'a, Result<HubBack
             partitions.iter().try_fold(Duration::ZERO, |worst, status| Some(worst.max(rpo_of(status)?)));
         let freezes = partitions.iter().flatten().flat_map(|status| status.state.freezes.clone()).collect();
         let problems = (0..).zip(&partitions).filter_map(|(partition, status): (u32, _)| match status {
-            Some(status) => {
-                archiver::problem(name, status, &partitions, node.now(), node.config().backup.rpo_warning)
-            }
+            Some(status) => archiver::problem(
+                name,
+                status,
+                &partitions,
+                node.time_of_day(),
+                node.config().backup.rpo_warning,
+            ),
             None => Some((&codes::UNAVAILABLE, format!("partition {partition} has no leader"))),
         });
         let problem = problems.max_by_key(|(code, _)| code.weight == codes::Weight::Error);

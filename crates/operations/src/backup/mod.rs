@@ -133,9 +133,9 @@ impl BackupService {
         &self.node
     }
 
-    /// The cluster's agreed time.
+    /// See [`Node::time_of_day`]. Deletions use [`Node::time`] instead.
     pub fn now(&self) -> Timestamp {
-        self.node.now()
+        self.node.time_of_day()
     }
 }
 

@@ -41,7 +41,7 @@ impl ObjectStores {
     /// Connects to nothing until a location is used.
     pub fn new(node: Arc<Node>) -> Arc<Self> {
         Arc::new(Self {
-            started: node.now(),
+            started: node.time_of_day(),
             frontiers: Frontiers::load(&node),
             clients: store::Stores::new(Arc::new(ClusterRule(Arc::clone(node.catalog())))),
             node,
@@ -132,7 +132,7 @@ impl ObjectStores {
         let may_pin = Box::pin(self.may_pin(archive)).await;
         let pin = may_pin.then(|| Pin { archive: archive.clone(), name: hex::encode(self.nonce()) });
         if let Some(pin) = &pin {
-            drop(retention::pin(archive, &pin.name, self.node.now()).await);
+            drop(retention::pin(archive, &pin.name, self.node.time_of_day()).await);
         }
         pin
     }

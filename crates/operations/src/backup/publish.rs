@@ -103,7 +103,7 @@ impl ObjectStores {
             cluster: backups.cluster.clone(),
             lineage: view.lineage().0,
             hub: definition(view, &self.node.catalog().leases().await?),
-            started: self.node.now().into(),
+            started: self.node.time_of_day().into(),
             keep_days: view.backup.keep_days,
             recovered_lineage,
             founding: None,

@@ -42,17 +42,22 @@ struct Upkeep {
     not_pruned: Option<String>,
 }
 
+fn distance(one: Timestamp, other: Timestamp) -> Duration {
+    one.since(other).max(other.since(one))
+}
+
 impl BackupService {
     /// Lists, verifies and prunes a hub's archive when that is due. Returns why the last verification failed.
     async fn maintain(&self, hub: &HubView, upkeep: &mut Upkeep) -> Result<Option<String>, OperationError> {
         let (archive, descriptor) = self.stores.bucket(&hub.backup.url)?.open(&hub.backup.archive).await?;
         let (mut last, every) = (archive.verification().await?, self.node.config().backup.verify_interval);
         let has_passed = last.as_ref().is_some_and(|it| it.error.is_empty());
-        let age = self.now().since(last.as_ref().map_or(descriptor.started, |it| it.at).into());
+        // A time in the future is from a wrong clock, and must not postpone the next verification.
+        let age = distance(self.now(), last.as_ref().map_or(descriptor.started, |it| it.at).into());
         let reported = Markers::load(&archive).await?.pending();
         if age >= if has_passed { every } else { every / CHECKS_PER_INTERVAL } {
             if let Some((at, cause)) = &upkeep.failed
-                && self.now().since(*at) < every / CHECKS_PER_INTERVAL
+                && distance(self.now(), *at) < every / CHECKS_PER_INTERVAL
             {
                 return Ok(Some(cause.clone()));
             }
@@ -69,7 +74,7 @@ impl BackupService {
                     return Ok(Some(error.record()));
                 }
             }
-        } else if age.min(self.now().since(upkeep.listed)) >= every / CHECKS_PER_INTERVAL
+        } else if age.min(distance(self.now(), upkeep.listed)) >= every / CHECKS_PER_INTERVAL
             || !reported.is_subset(&upkeep.reported)
         {
             match Box::pin(list_archive(&archive)).await {
@@ -79,13 +84,16 @@ impl BackupService {
             (upkeep.listed, upkeep.reported) = (self.now(), reported);
         }
         let Some(last) = last else { return Ok(None) };
-        if upkeep.pruned != last.at.into() && self.may_prune(&archive).await? {
+        if upkeep.pruned != last.at.into()
+            && self.may_prune(&archive).await?
+            && let Some(now) = Box::pin(self.retention_time(hub)).await
+        {
             (upkeep.pruned, upkeep.not_pruned) = (last.at.into(), None);
             let prune = async {
                 // Without the right to delete, leftover pins would suspend retention before it meets the denial.
                 retention::unpin(&archive, "probe").await?;
                 let keep = self.node.config().faults.retention_time(DAY * hub.backup.keep_days);
-                let deleted = retention::prune(&archive, keep, self.now()).await?;
+                let deleted = retention::prune(&archive, keep, now).await?;
                 archive::skews::prune(&archive).await?;
                 archive::restarts::prune(&archive).await.map(|()| deleted)
             };
@@ -101,6 +109,13 @@ impl BackupService {
             }
         }
         Ok(Some(last.error).filter(|error| !error.is_empty()))
+    }
+
+    /// The time from which a hub's retention period counts back: the earlier of trusted time and its log time.
+    async fn retention_time(&self, hub: &HubView) -> Option<Timestamp> {
+        let trusted = self.node.time().trusted()?;
+        let partitions = self.node.open_hub_of(hub.id)?.maintenance_of_all().await.ok()?;
+        Some(partitions.iter().map(|it| Timestamp::from(it.now)).fold(trusted, Ord::min))
     }
 
     async fn may_prune(&self, archive: &Archive) -> Result<bool, OperationError> {

@@ -35,6 +35,8 @@ pub struct ReplicaHandle {
     pub disk: Arc<dyn Disk>,
     /// Links to other nodes.
     pub links: Links,
+    /// How far its log is ahead of the node's time.
+    pub log_lead: crate::clock::LogLead,
     /// Messages are sent under this lock, which keeps them in order.
     unsent: Mutex<SendQueue>,
     sent: AtomicU64,
@@ -72,6 +74,7 @@ impl ReplicaHandle {
             options,
             disk,
             links,
+            log_lead: crate::clock::LogLead::default(),
             unsent: Mutex::default(),
             sent: AtomicU64::new(0),
             nodes: Mutex::default(),

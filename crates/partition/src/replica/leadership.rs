@@ -151,6 +151,7 @@ impl Partition {
         let meta = self.load_meta()?;
         self.last_at = self.last_at.max(meta.at);
         self.time.begin(self.last_at, self.node_time);
+        self.tuning.log_lead.set(self.time);
         let epoch = Epoch { lineage: self.lineage, lease: LeaseEpoch(meta.epoch.lease.0.max(1)), term };
         self.leader.insert(Leader::begin(epoch)).is_frozen =
             self.has_committed_freeze() && !mutants::active("new-leader-forgets-freeze");

@@ -10,6 +10,7 @@ use runtime::transport::edition::Agreed;
 
 use super::backpressure::Backpressure;
 use crate::budget::Budget;
+use crate::clock::{AgreedTime, LogLead};
 use crate::payloads::PayloadThresholds;
 use crate::serving::Serving;
 
@@ -51,6 +52,10 @@ pub struct Tuning {
     pub is_checked: bool,
     /// The node lease.
     pub serving: Serving,
+    /// Whether the node's time is held or limited.
+    pub time: AgreedTime,
+    /// Where the core publishes how far its log is ahead.
+    pub log_lead: LogLead,
     /// Whether this cluster owns the hub; `None` for the catalog.
     pub gate: Option<std::sync::Arc<crate::link_gate::LinkGate>>,
     /// The cluster version.
@@ -79,6 +84,8 @@ impl Default for Tuning {
             compared_every: 1_024,
             is_checked: false,
             serving: Serving::default(),
+            time: AgreedTime::default(),
+            log_lead: LogLead::default(),
             gate: None,
             agreed: Agreed::default(),
             feed: None,

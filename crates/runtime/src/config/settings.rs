@@ -112,6 +112,15 @@ pub const SETTINGS: &[Setting] = &[
         "10s",
         "How long shutdown waits for requests and orchestration turns in flight. Unfinished work is redelivered after the restart; no acknowledged data is lost.",
     ),
+    in_dev(
+        setting(
+            "node.downtime_max",
+            span(24 * HOUR, 36_500 * 24 * HOUR),
+            "30d",
+            "A node whose clock at startup is further than this past its last run holds timers, schedules and retention (OL-1200), until the clock is corrected, other seed nodes report the time, or you run `outlast node confirm-clock`.",
+        ),
+        "36500d",
+    ),
     setting(
         "node.witness",
         Kind::Flag,

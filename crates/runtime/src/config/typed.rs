@@ -111,6 +111,8 @@ pub struct Node {
     pub data_dir: PathBuf,
     /// `node.drain_timeout`
     pub drain_timeout: Duration,
+    /// `node.downtime_max`
+    pub downtime_max: Duration,
     /// `node.witness`
     pub witness: bool,
     /// `node.catch_up_bytes_max`
@@ -441,6 +443,7 @@ fn read_node(read: &Read<'_>) -> Node {
     Node {
         data_dir: read.text("node.data_dir").into(),
         drain_timeout: read.time("node.drain_timeout"),
+        downtime_max: read.time("node.downtime_max"),
         witness: read.flag("node.witness"),
         catch_up_bytes_max: read.bytes("node.catch_up_bytes_max"),
         witness_bytes_max: read.bytes("node.witness_bytes_max"),

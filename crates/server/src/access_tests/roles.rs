@@ -35,6 +35,7 @@ const WHO_MAY: &[(&str, &str, &[Role])] = &[
     ("PUT", "/api/v1/nodes/{node}/capacity", OPERATOR),
     ("POST", "/api/v1/nodes/{node}/drain", OPERATOR),
     ("POST", "/api/v1/nodes/{node}/resume", OPERATOR),
+    ("POST", "/api/v1/clock/confirm", OPERATOR),
     ("DELETE", "/api/v1/queued/{number}", OPERATOR),
     ("POST", "/api/v1/hubs/{hub}/lease/move", OPERATOR),
     ("DELETE", "/api/v1/hubs/{hub}/instances/{id}", OPERATOR),

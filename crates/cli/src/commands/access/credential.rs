@@ -93,7 +93,7 @@ impl Credential {
                     hubs,
                     app,
                     roles: roles.into_iter().map(api::RoleName::from).collect(),
-                    expires_at: Some((jiff::Timestamp::now() + ttl).to_string()),
+                    expires_at: Some(format!("in {}s", ttl.as_secs())),
                     proof: if certificate { api::AuthMethod::Certificate } else { api::AuthMethod::Token },
                 };
                 let created = client.send(api::create_credential(&credential)).await?;

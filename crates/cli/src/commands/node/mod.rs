@@ -78,6 +78,11 @@ pub(crate) enum Node {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Confirm that the contacted node's clock is right, so that its timers and retention follow it
+    ConfirmClock {
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Manage writes that a node has queued while no leader was reachable
     #[command(subcommand)]
     Queued(queued::Queued),
@@ -118,6 +123,16 @@ fn held(node: &api::ClusterNode) -> String {
     node.replicas.to_string() + &node.capacity.map(|capacity| format!(" of {capacity}")).unwrap_or_default()
 }
 
+async fn confirm_clock(client: &Client, consent: Consent, global: &Global) -> Result<Exit, Failed> {
+    let shown = client.send(api::status()).await?.value.as_of;
+    consent.check(&format!(
+        "accept {shown} as the time, fire the timers and delete the data that are due by then"
+    ))?;
+    output::print_done(&client.send(api::confirm_clock()).await?.json, global)?;
+    global.hint(&format!("confirmed the clock, which showed {shown}"));
+    Ok(Exit::Done)
+}
+
 impl Node {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
@@ -128,6 +143,7 @@ impl Node {
                 hint_cached(list.cached_at.as_deref(), global);
                 return Ok(Exit::Done);
             }
+            Self::ConfirmClock { consent } => return confirm_clock(&client, consent, global).await,
             Self::Queued(queued) => return queued.run(global).await,
             Self::Show { node } => (client.send(api::show_node(&node)).await?, None),
             Self::Drain { node, force, dry_run } => {

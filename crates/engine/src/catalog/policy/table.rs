@@ -280,6 +280,8 @@ admin_operations! {
         ResendParked: "resend-parked", 1, Never, Never, Same;
         /// Drop parked messages
         DropParked: "drop-parked", 1, Never, Since(6), Exempt;
+        /// Confirm a node's clock
+        ConfirmClock: "confirm-clock", 1, Never, Never, Same;
         /// Resend a queued write
         SendQueued: "send-queued", 1, Never, Never, Same;
         /// Result: the write was resent

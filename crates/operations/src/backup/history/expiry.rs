@@ -149,7 +149,8 @@ impl BackupService {
         found: &HubHistory,
         named: &[String],
     ) -> Result<Vec<ArchiveExpiry>, OperationError> {
-        let (catalog, mut planned) = (self.stores.local_catalog().await?, BTreeMap::new());
+        let catalog = LocalCatalog { now: self.node.time().earliest(), ..self.stores.local_catalog().await? };
+        let mut planned = BTreeMap::new();
         for (id, opened) in &found.histories.archives {
             if let Some(history) = found.histories.of_archive(id)
                 && (named.is_empty() || named.contains(id))
@@ -219,7 +220,7 @@ impl BackupService {
     }
 
     async fn expire_catalogs(&self, url: &str, keep_days: u32) -> Result<(), OperationError> {
-        let (bucket, now) = (self.stores.bucket(url)?, self.now());
+        let (bucket, now) = (self.stores.bucket(url)?, self.node.time().earliest());
         // A superseded archive keeps the restore points of one period for another period.
         let horizon = now.minus(expiry_time(now, keep_days).since(now) * 2);
         let cluster = self.node.catalog().backups().await?.cluster;
@@ -237,6 +238,7 @@ impl Job for Expiry {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
             let (service, mut periods) = (&self.0, BTreeMap::<String, u32>::new());
+            service.node.time().until_known().await;
             for view in service.node.catalog().hubs().await? {
                 if view.deleted.is_none() && view.backup.is_enabled() {
                     log_failure(&view.backup.url, Box::pin(service.expire_superseded(&view)).await);

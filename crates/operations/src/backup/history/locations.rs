@@ -289,7 +289,7 @@ impl ObjectStores {
         let (bucket, own) = (self.bucket(&view.backup.url)?, &view.backup.archive);
         let stored = Histories::load_records(&bucket, &view.name).await?;
         if let Some(mut history) = stored.of_archive(own).filter(|it| it.is_written_by(own)).cloned() {
-            history.push(history.head().detached(url, self.node.now()));
+            history.push(history.head().detached(url, self.node.time_of_day()));
             if !history.save(&bucket).await? {
                 return Err(refuses_records(&view.name));
             }

@@ -52,7 +52,7 @@ impl ObjectStores {
             backups: catalog.backups().await?,
             recoveries: catalog.recoveries().await?,
             generation: catalog.cluster_settings().await?.backup_generation,
-            now: self.node.now(),
+            now: self.node.time_of_day(),
         })
     }
 }

@@ -22,7 +22,9 @@ impl BackupService {
     /// The link must be ready, so that both clusters have a current copy.
     pub(super) async fn prune_link(&self, link: &Link) -> Result<(), OperationError> {
         let (catalog, prefix) = (self.node.catalog(), format!("{:.44}-retired-", link.row.hub));
-        if !catalog.cluster_settings().await?.needs_approval {
+        if let Some(now) = self.node.time().trusted()
+            && !catalog.cluster_settings().await?.needs_approval
+        {
             let mut retired: Vec<HubView> = catalog.hubs().await?;
             retired.retain(|hub| hub.name.starts_with(&prefix));
             let mut is_newest = true;
@@ -31,7 +33,7 @@ impl BackupService {
                     it.backup.archive == transfer.archive && it.lineage().0 == transfer.from_lineage
                 };
                 let Some(hub) = retired.iter().find(is_its) else { continue };
-                if hub.deleted.is_some_and(|at| is_expired(transfer, self.now().since(at), is_newest)) {
+                if hub.deleted.is_some_and(|at| is_expired(transfer, now.since(at), is_newest)) {
                     Box::pin(self.node.remove_hub(&hub.name, BY)).await?;
                     tracing::info!(hub = hub.name, "removed a retired copy of a linked task hub");
                 }

@@ -109,9 +109,9 @@ super::codes! { START_CODES
         "Fix the cause in the message, such as an unreachable backup store or webhook, or a partition without a leader."
     }
     Warning CLOCK_JUMPED "OL-1030" "system clock jumped" {
-        "The wall clock moved by more than half a second relative to the monotonic clock."
-        "No data is lost. The node ignores a forward jump, so timers do not fire early. After a backward jump, its time runs 10% slower until the wall clock catches up."
-        "Check time synchronisation on this machine (chrony, systemd-timesyncd, a suspended virtual machine). If the new time is correct, restart the node."
+        "The wall clock moved by more than half a second relative to the monotonic clock. Health shows this while it is more than a minute from log time."
+        "No data is lost. The node ignores a forward jump, so timers do not fire early and retention deletes nothing early. Its time runs 10% faster or slower until it meets the wall clock."
+        "Check time synchronisation on this machine (chrony, systemd-timesyncd, a suspended virtual machine). If the new time is correct, run `outlast node confirm-clock`."
     }
     Warning DRAIN_TIMED_OUT "OL-1031" "shutdown timed out with work in flight" {
         "Requests or work items were still in flight when `node.drain_timeout` expired."
@@ -120,7 +120,7 @@ super::codes! { START_CODES
     }
     Error CLOCK_WRONG "OL-1032" "system clock differs from cluster time" {
         "A quorum of seed nodes agrees on the time, and this machine's wall clock differs from it by more than a second."
-        "No data is lost. Timers, schedules and history timestamps use cluster time. Log lines and certificate checks still use this machine's clock."
+        "No data is lost. Timers, schedules, retention, history timestamps and node certificates use cluster time. Log lines and checks of client certificates use this machine's clock."
         "Check time synchronisation on this machine (chrony, systemd-timesyncd, a suspended virtual machine). No restart is needed."
     }
     Warning LINES_LOST "OL-1033" "log lines were dropped" {
@@ -142,6 +142,16 @@ super::codes! { START_CODES
         "The OpenTelemetry collector is unreachable, too slow or rejects the spans, or an `OTEL_*` variable is invalid."
         "Requests are not delayed. The node retries, and drops new spans while its queue is full."
         "Check the collector, `tracing.endpoint` and `tracing.protocol`: port 4318 usually takes `http/protobuf`, and 4317 `grpc`. If the queue fills under load, lower `tracing.sample_percent`."
+    }
+    Error CLOCK_UNCONFIRMED "OL-1200" "system clock is far past the last run" {
+        "At startup the clock was more than `node.downtime_max` past the last time in the data directory, and no other seed node has confirmed it. Either the node was stopped that long, or the clock is wrong."
+        "No data is lost. Timers, schedules and retention are held. Requests are served, and their times continue from the last run."
+        "Check the machine's date. If it is wrong, correct it; the node continues by itself. If it is right, run `outlast node confirm-clock` before you start new work."
+    }
+    Warning LOG_TIME_AHEAD "OL-1201" "log time is ahead of the clock" {
+        "A log has entries that are more than a minute later than this node's time. The clock is behind now, or it was ahead when they were written."
+        "Log time never decreases, and runs 10% slower until the clock catches up. Until then, timers, starts and schedules with a fixed date are due too early."
+        "If the clock is behind, correct it and run `outlast node confirm-clock`. Otherwise wait, or restore to a time before the clock was wrong: `outlast hub restore` for a task hub, `outlast cluster restore` for the catalog. A new task hub starts at the right time."
     }
     Warning CLEANUP_FAILED "OL-1280" "obsolete files cannot be removed" {
         "The node could not remove a staged file or an old version of a service. The message gives the path and the cause."
