@@ -15,6 +15,7 @@ use ingress::bind::bind;
 use node::catalog::CatalogWatch;
 use node::catalog::access::audited;
 use node::cluster::Place;
+use node::time::{SigningClock, TrustedTime};
 use node::{Node, Platform};
 use operations::unattended::is_replaced;
 use peers::Refusal;
@@ -25,8 +26,10 @@ use peers::identity::files::{Files, NodeRecord};
 use peers::identity::rejoin::check_replacement;
 use peers::identity::renewal::Renewing;
 use peers::net::{Connector, Sessions, Settings, Start};
+use platform::Clock;
 use runtime::config::Config;
 use runtime::observe::codes;
+use runtime::observe::metrics::Metrics;
 use runtime::transport::frame::Frame;
 use runtime::transport::links::{Carrier, FrameHandler, Lane, Links, Peer};
 use tokio::net::TcpListener;
@@ -36,6 +39,9 @@ use crate::stop_check::Gate;
 
 /// How long a join waits for the founding node to be registered in the catalog.
 const FIRST_WAIT: Duration = Duration::from_secs(15);
+/// Certificates are renewed a year before they expire. A clock that is further past the held time might reject all
+/// peers, and the node would never learn the time from them.
+const PEER_CLOCK_LEAD_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// Length of the id of a registration attempt.
 const JOIN_BYTES: usize = 16;
 
@@ -169,17 +175,20 @@ impl Membership {
         let mut incarnation = [0; 8];
         self.platform.entropy.fill(&mut incarnation);
         let admits = Arc::new(Admitting(Arc::clone(node)));
-        let clock = Arc::clone(&self.platform.clock);
+        let clock = node.time().clock_within(Duration::MAX);
+        let signing_clock: Arc<dyn Clock> = Arc::new(SigningClock(Arc::clone(node.time())));
         let joins = Joins::new(self.files.clone(), self.kept.clone(), admits, Arc::clone(&clock))?;
         let joins = joins.with_secret(SecretFile::of(&node.config().bootstrap, &self.platform.disk));
         let joins = joins.with_stops(Stops::new(Box::new(Gate(Arc::clone(node))), Arc::clone(&clock)));
+        let joins = joins.with_signing_clock(Arc::clone(&signing_clock));
         let identity = Arc::new(self.files.identity(&self.kept)?);
         let renewing = Renewing {
             files: self.files.clone(),
             kept: self.kept.clone(),
             identity: Arc::clone(&identity),
             way: self.way.clone(),
-            clock: Arc::clone(&clock),
+            clock,
+            signing_clock,
         };
         // Peers that request a certificate must be able to trust this node. A failure is retried later.
         if let Err(why) = renewing.sign_here() {
@@ -196,7 +205,7 @@ impl Membership {
             way: self.way.clone(),
             joins: Some(Arc::new(joins)),
             sent: node.metrics().partitions.sent.clone(),
-            clock,
+            clock: node.time().clock_within(PEER_CLOCK_LEAD_MAX),
             entropy: Arc::clone(&self.platform.entropy),
         });
         let sessions = sessions.map_err(|why| Refusal::new(&codes::IDENTITY_UNUSABLE, why.to_string()))?;
@@ -208,7 +217,12 @@ impl Membership {
         sessions.know(at_first.clone());
         // Cannot fail, because this runs only once.
         drop(self.late.0.set(Arc::clone(&sessions)));
-        let renewing = renewing.run(Arc::clone(node.metrics()), where_others_are(node, at_first));
+        let renewing = renew(
+            renewing,
+            Arc::clone(node.time()),
+            Arc::clone(node.metrics()),
+            where_others_are(node, at_first),
+        );
         let leaving = leave_if_removed(Arc::clone(&self.gateway), Arc::clone(&sessions), self.files.clone());
         let watch_members = know(node.catalog().watch(), sessions, (self.files.clone(), self.kept.clone()));
         node.tasks().spawn_critical("node removal", Box::pin(leaving));
@@ -234,6 +248,21 @@ impl Membership {
     }
 }
 
+/// Keeps the certificate current, and checks it again as soon as the time is known.
+async fn renew(
+    renewing: Renewing,
+    time: Arc<TrustedTime>,
+    metrics: Arc<Metrics>,
+    nodes: impl Fn() -> BTreeMap<NodeId, String> + Send + Sync,
+) {
+    tokio::select! {
+        biased;
+        () = time.until_known() => {}
+        () = renewing.run(Arc::clone(&metrics), &nodes) => {}
+    }
+    renewing.run(metrics, &nodes).await;
+}
+
 /// Isolates a removed node permanently, so that it cannot form a quorum with other removed nodes. The process keeps
 /// running, because an operator may still need its queued writes.
 async fn leave_if_removed(gateway: Arc<Gateway>, sessions: Arc<Sessions>, files: Files) {
@@ -252,7 +281,7 @@ async fn leave_if_removed(gateway: Arc<Gateway>, sessions: Arc<Sessions>, files:
 fn where_others_are(
     node: &Node,
     at_first: BTreeMap<NodeId, String>,
-) -> impl Fn() -> BTreeMap<NodeId, String> + Send + use<> {
+) -> impl Fn() -> BTreeMap<NodeId, String> + Send + Sync + use<> {
     let catalog = node.catalog().watch();
     move || {
         let layout = catalog.layout();

@@ -156,6 +156,7 @@ pub struct Joins {
     pub(super) stops: Option<Stops>,
     admits: Arc<dyn NodeAdmitter>,
     clock: Arc<dyn Clock>,
+    signing_clock: Arc<dyn Clock>,
     /// Held while a token is verified and bound.
     binding: tokio::sync::Mutex<()>,
 }
@@ -169,8 +170,14 @@ impl Joins {
         clock: Arc<dyn Clock>,
     ) -> Result<Self, Refusal> {
         files.authority(&kept)?;
-        let binding = tokio::sync::Mutex::default();
-        Ok(Self { files, kept, secret: None, stops: None, admits, clock, binding })
+        let (binding, signing_clock) = (tokio::sync::Mutex::default(), Arc::clone(&clock));
+        Ok(Self { files, kept, secret: None, stops: None, admits, clock, signing_clock, binding })
+    }
+
+    /// Dates certificates by a clock that is never ahead.
+    #[must_use]
+    pub fn with_signing_clock(self, signing_clock: Arc<dyn Clock>) -> Self {
+        Self { signing_clock, ..self }
     }
 
     /// Also admits nodes that have the bootstrap secret.
@@ -236,7 +243,7 @@ impl Joins {
         let node = node.ok_or_else(|| {
             Refusal::new(&codes::PEER_REMOVED, "it was removed from the cluster, or is not known here yet")
         })?;
-        let certificate = authority.sign(node, &request.public_key, self.clock.wall());
+        let certificate = authority.sign(node, &request.public_key, self.signing_clock.wall());
         let certificate =
             certificate.map_err(|error| Refusal::new(&codes::JOIN_REFUSED, error.to_string()))?;
         tracing::debug!(node = node.0, "issued a new certificate to a node");
@@ -316,7 +323,7 @@ impl Joins {
         };
         let late = |_| Refusal::new(&codes::JOIN_REFUSED, "the catalog request timed out; try again");
         let node = timeout(ADMITTED_WITHIN, self.admits.admit(join_request)).await.map_err(late)??;
-        let certificate = authority.sign(node, &public_key, self.clock.wall());
+        let certificate = authority.sign(node, &public_key, self.signing_clock.wall());
         let certificate =
             certificate.map_err(|error| Refusal::new(&codes::JOIN_REFUSED, error.to_string()))?;
         Ok((node, self.answer(&authority, node, certificate, nodes)))

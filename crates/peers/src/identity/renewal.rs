@@ -46,11 +46,13 @@ pub struct Renewing {
     pub way: Connector,
     /// The clock for certificate validity.
     pub clock: Arc<dyn Clock>,
+    /// The clock for signing. It is never ahead, because peers would reject a certificate that begins in the future.
+    pub signing_clock: Arc<dyn Clock>,
 }
 
 impl Renewing {
     /// Checks periodically until cancelled. `nodes` returns the peers' current addresses.
-    pub async fn run(self, metrics: Arc<Metrics>, nodes: impl Fn() -> BTreeMap<NodeId, String>) {
+    pub async fn run(&self, metrics: Arc<Metrics>, nodes: impl Fn() -> BTreeMap<NodeId, String>) {
         let mut warned_at = None;
         loop {
             let checked = self.renew_if_due(nodes()).await;
@@ -82,7 +84,7 @@ impl Renewing {
 
     /// Renews the certificate if it is due.
     pub async fn renew_if_due(&self, nodes: BTreeMap<NodeId, String>) -> Result<(), Refusal> {
-        if self.is_good() || self.sign_here()? {
+        if self.is_good(self.clock.wall()) || self.sign_here()? {
             return Ok(());
         }
         let mut last = Refusal::new(&codes::PEER_UNREACHABLE, "no other node is known");
@@ -96,26 +98,25 @@ impl Renewing {
         Err(Refusal::new(&codes::CERTIFICATE_ENDS, text))
     }
 
-    fn is_good(&self) -> bool {
-        self.clock.wall() + EARLY < self.ends() && !self.is_issued_in_future()
+    fn is_good(&self, now: Duration) -> bool {
+        now + EARLY < self.ends() && !self.is_issued_in_future(now)
     }
 
     /// Whether the issuer's clock was far ahead. If the local time precedes even the CA certificate, the
     /// local clock is the wrong one.
-    fn is_issued_in_future(&self) -> bool {
-        let now = self.clock.wall();
+    fn is_issued_in_future(&self, now: Duration) -> bool {
         begins_after(&self.identity.shown.now(), now) && !begins_after(&self.identity.ca, now)
     }
 
-    /// Renews locally if it is due and this node has the CA key. Returns whether the certificate is now up to
-    /// date.
+    /// Renews locally if it is due and this node has the CA key. Returns whether it has the key.
     pub fn sign_here(&self) -> Result<bool, Refusal> {
-        if self.is_good() {
+        let Some(authority) = self.files.authority(&self.kept)? else { return Ok(false) };
+        let now = self.signing_clock.wall();
+        if self.is_good(now) {
             return Ok(true);
         }
-        let Some(authority) = self.files.authority(&self.kept)? else { return Ok(false) };
         let key = self.files.own_key()?;
-        let signed = authority.sign(self.kept.node, &key.public, self.clock.wall());
+        let signed = authority.sign(self.kept.node, &key.public, now);
         let signed = signed.map_err(|why| Refusal::new(&codes::IDENTITY_UNUSABLE, why.to_string()))?;
         self.take(&signed, &key.public)?;
         Ok(true)
@@ -149,7 +150,9 @@ impl Renewing {
         {
             return Err(nonsense("is not for this node, or was not issued by its CA"));
         }
-        if end_of(&new) <= Some(self.ends()) && !self.is_issued_in_future() {
+        let is_future =
+            [&self.clock, &self.signing_clock].iter().any(|it| self.is_issued_in_future(it.wall()));
+        if end_of(&new) <= Some(self.ends()) && !is_future {
             return Err(nonsense("expires no later than the old one"));
         }
         self.files.persist_certificate(pem)?;

@@ -39,6 +39,7 @@ fn renewing(files: &Files, kept: &NodeRecord, clock: &Arc<SimClock>) -> Renewing
         identity: Arc::new(files.identity(kept).unwrap()),
         way: Connector::default(),
         clock: clock.clone(),
+        signing_clock: clock.clone(),
     }
 }
 
