@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     /// Simulate permanent quorum loss and its recovery
     #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping"])]
     recoveries: bool,
-    /// Simulate rolling upgrades of Outlast and of hosted services
+    /// Simulate rolling upgrades of Outlast and of hosted services, and controllers under clock faults
     #[arg(long, conflicts_with_all = ["voters", "clusters", "backups", "flapping", "recoveries"])]
     upgrades: bool,
     /// Simulate switchover and failover between linked clusters
@@ -110,7 +110,7 @@ impl Arguments {
         } else if self.flapping {
             &[Shape::Flapping]
         } else if self.upgrades {
-            &[Shape::Upgrade, Shape::Rollout]
+            &[Shape::Upgrade, Shape::Rollout, Shape::Clocks]
         } else if self.backups {
             &[Shape::Backup]
         } else if self.links {

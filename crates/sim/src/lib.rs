@@ -5,6 +5,7 @@
 //! - `recovery`: quorum loss, fences and recovery jobs around one world
 //! - [`faults`], [`workloads`]: its inputs
 //! - `rolling_upgrade`: an upgrade of Outlast under faults; `service_rollout`: the same for a hosted service
+//! - `clock_faults`: controllers on a machine whose clock is wrong
 //! - `link`: switchover and failover between two clusters
 //! - `flapping`: failover between sites whose workers come and go
 //! - [`program`], [`workers`]: orchestrations and their workers
@@ -17,6 +18,7 @@
 
 mod backup;
 pub mod checkers;
+mod clock_faults;
 pub mod cluster;
 pub mod control;
 pub mod entities;

@@ -197,6 +197,10 @@ pub const UPGRADES: &[&str] = &[
     "rollback spares the last ready instance",
     "instance waits for its successor",
     "catalog leader changed during an upgrade",
+    "fast clock leads before the seeds report",
+    "time held after a start far past the log",
+    "operator confirmed the clock",
+    "upgrade overdue after a long downtime",
 ];
 
 /// The marks of runs with flapping workers.

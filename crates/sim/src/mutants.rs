@@ -30,6 +30,8 @@ impl Mutant {
             &[Shape::Upgrade]
         } else if self.name.starts_with("rollout-") {
             &[Shape::Rollout]
+        } else if self.name.starts_with("clock-") {
+            &[Shape::Clocks]
         } else if RECOVERIES.contains(&self.name) {
             &[Shape::Recovery]
         } else if self.of == "archive" || BACKUPS.contains(&self.name) {

@@ -47,6 +47,8 @@ pub enum Shape {
     Upgrade,
     /// A release of a hosted service.
     Rollout,
+    /// An upgrade, retention and certificates under clock faults.
+    Clocks,
     /// A lease whose workers come and go.
     Flapping,
     /// Two linked clusters.
@@ -64,7 +66,7 @@ impl std::fmt::Display for Shape {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Voters(voters) => write!(f, "--voters {voters}"),
-            Self::Upgrade | Self::Rollout => f.write_str("--upgrades"),
+            Self::Upgrade | Self::Rollout | Self::Clocks => f.write_str("--upgrades"),
             Self::Flapping => f.write_str("--flapping"),
             Self::Link => f.write_str("--links"),
             Self::Cluster => f.write_str("--clusters"),
@@ -130,6 +132,7 @@ fn run_or_panic(options: Options) -> Result<Report, Box<Failure>> {
     let (result, mut world) = match options.shape {
         Shape::Voters(voters) => play_in(partitions(options, voters), play),
         Shape::Rollout => return crate::service_rollout::run(options),
+        Shape::Clocks => return crate::clock_faults::run(options),
         Shape::Upgrade => return crate::rolling_upgrade::run(options),
         Shape::Flapping => return crate::flapping::run(options),
         Shape::Link => return crate::link::run(options),

@@ -39,7 +39,7 @@ fn backups_and_recoveries_pass_their_checkers() {
 
 #[test]
 fn failovers_upgrades_and_links_pass_their_checkers() {
-    for shape in [Shape::Flapping, Shape::Upgrade, Shape::Rollout, Shape::Link] {
+    for shape in [Shape::Flapping, Shape::Upgrade, Shape::Rollout, Shape::Clocks, Shape::Link] {
         check(0..10, shape);
     }
 }

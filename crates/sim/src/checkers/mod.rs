@@ -27,6 +27,8 @@
 //! | LeaseFollowsWorkers      | `following`    |
 //! | UpgradeKeepsQuorum       | `rolling_upgrade` |
 //! | RollbackUntilFinalized   | `rolling_upgrade` |
+//! | NothingHappensEarly      | `clock_faults` |
+//! | TimeBecomesKnown         | `clock_faults` |
 //! | UpgradeEnds              | `rolling_upgrade` |
 //! | ServiceStaysAvailable    | `service_rollout` |
 //! | OneDomainDown            | `service_rollout` |

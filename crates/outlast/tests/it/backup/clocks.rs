@@ -14,7 +14,7 @@ pub(super) fn set_clock(scratch: &Scratch, offset: &str) {
 }
 
 /// The settings of a node whose wall clock can be set.
-fn with_clock(scratch: &Scratch, offset: &str) -> Settings {
+pub(super) fn with_clock(scratch: &Scratch, offset: &str) -> Settings {
     set_clock(scratch, offset);
     settings([
         ("LD_PRELOAD", given("OUTLAST_FAKETIME").display().to_string()),

@@ -16,6 +16,7 @@ mod replace;
 mod replay;
 mod rollback;
 mod store_faults;
+mod trusted_time;
 mod undo;
 
 use std::path::{Path, PathBuf};

@@ -24,6 +24,8 @@ const EXPECTED: &str = "expected.json";
 const SETTINGS: Settings = &[
     ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1h"),
     ("OUTLAST_STORAGE__SEGMENT_BYTES", "4MiB"),
+    // The records grow older every day.
+    ("OUTLAST_NODE__DOWNTIME_MAX", "36500d"),
     ("OUTLAST_HOSTING__ENABLED", "true"),
     ("OUTLAST_HOSTING__ALLOW_SAME_USER", "true"),
     ("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"),
