@@ -177,7 +177,11 @@ impl Server {
 
 /// Prepares the binary under test.
 pub(crate) fn outlast() -> Command {
-    Command::new(std::env::var_os("OUTLAST_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_outlast").into()))
+    let binary = std::env::var_os("OUTLAST_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_outlast").into());
+    let mut command = Command::new(binary);
+    // A restart reads the whole last segment, which at the default size is most of its cost.
+    command.env("OUTLAST_STORAGE__SEGMENT_BYTES", "4MiB");
+    command
 }
 
 /// Prepares a server.

@@ -8,12 +8,14 @@ use std::time::{Duration, Instant};
 use crate::program::DEADLINE;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Most probes start the CLI. At the shortest interval, six waiting tests would keep two cores busy.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 
 /// Polls until `probe` succeeds, or fails the test with its last error.
 #[track_caller]
 pub(crate) fn until<T>(probe: impl FnMut() -> Result<T, String>) -> T {
-    poll(POLL_INTERVAL, probe)
+    poll(POLL_INTERVAL_MAX, probe)
 }
 
 /// Like [`until`], but polls less often the longer it waits.
