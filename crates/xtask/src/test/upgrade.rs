@@ -12,7 +12,7 @@ use crate::process::{cargo, program};
 use crate::repository::in_target;
 
 /// The release with the previous cluster version.
-const LAST_RELEASE: &str = "00dbe52e";
+const LAST_RELEASE: &str = "d9eafcd8";
 /// Released manifests lack these settings for a short build.
 const PROFILE: &[&str] = &["--config=profile.dev.debug=false", "--config=profile.dev.incremental=false"];
 

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use super::BACKUP_VERSIONS;
 use super::deployment::Deployment;
 use super::workload::Workload;
 use crate::backup::{instances, run, words};
@@ -48,8 +49,9 @@ fn write_archive(archive: &Path) {
 }
 
 /// Also returns the listed archives.
-fn unpack() -> (Deployment, Value) {
-    let nodes = Deployment::unpack(1, &super::record("edition-5-linked-backup.tar.gz", write_archive));
+fn unpack(version: u32) -> (Deployment, Value) {
+    let name = format!("edition-{version}-linked-backup.tar.gz");
+    let nodes = Deployment::unpack(1, &super::record(&name, write_archive));
     let listing: Value =
         serde_json::from_slice(&std::fs::read(nodes.scratch.join(LISTING)).unwrap()).unwrap();
     (nodes, listing["archives"].clone())
@@ -57,7 +59,11 @@ fn unpack() -> (Deployment, Value) {
 
 #[test]
 fn a_released_backup_restores_into_a_new_cluster_and_finishes_its_work() {
-    let (mut nodes, archives) = unpack();
+    BACKUP_VERSIONS.into_iter().for_each(restore_into_new_cluster);
+}
+
+fn restore_into_new_cluster(version: u32) {
+    let (mut nodes, archives) = unpack(version);
     std::fs::remove_dir_all(nodes.scratch.join("n1")).unwrap();
     nodes.start();
     let (server, cluster) = (&nodes.servers[0], archives[0]["cluster"].as_str().unwrap());
@@ -73,7 +79,11 @@ fn a_released_backup_restores_into_a_new_cluster_and_finishes_its_work() {
 
 #[test]
 fn a_released_link_continues_its_archive_and_switches_back() {
-    let (mut nodes, archives) = unpack();
+    BACKUP_VERSIONS.into_iter().for_each(continue_and_switch_back);
+}
+
+fn continue_and_switch_back(version: u32) {
+    let (mut nodes, archives) = unpack(version);
     (0..2).for_each(|_| nodes.start());
     let (owner, standby) = (&nodes.servers[0], &nodes.servers[1]);
     wait_for_role(owner, "owner");

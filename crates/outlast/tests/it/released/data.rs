@@ -13,7 +13,7 @@ use crate::server::outlast;
 const CHECKPOINTED: &str = "checkpointed";
 const WAL_ONLY: &str = "walonly";
 /// The cluster versions that have records.
-const VERSIONS: [u32; 2] = [4, 5];
+const VERSIONS: [u32; 3] = [4, 5, 6];
 
 /// Confirms that opening the directories takes both reading the tables and replaying the WAL.
 fn assert_has_checkpoint_and_tail(nodes: &Deployment) {

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use serde_json::json;
 
+use super::BACKUP_VERSIONS;
 use super::backup::STORE;
 use super::deployment::Deployment;
 use crate::backup::{instances, refused, run, start, words};
@@ -50,8 +51,9 @@ fn write_archive(archive: &Path) {
     nodes.pack(&[], archive);
 }
 
-fn unpack() -> (Deployment, Vec<Point>) {
-    let nodes = Deployment::unpack(1, &super::record("edition-5-replaced-backup.tar.gz", write_archive));
+fn unpack(version: u32) -> (Deployment, Vec<Point>) {
+    let name = format!("edition-{version}-replaced-backup.tar.gz");
+    let nodes = Deployment::unpack(1, &super::record(&name, write_archive));
     let points = serde_json::from_slice(&std::fs::read(nodes.scratch.join(POINTS)).unwrap()).unwrap();
     (nodes, points)
 }
@@ -71,7 +73,11 @@ fn assert_fenced(server: &Server) {
 
 #[test]
 fn the_owner_of_a_released_history_replays_and_continues_it() {
-    let (mut nodes, mut points) = unpack();
+    BACKUP_VERSIONS.into_iter().for_each(replay_and_continue);
+}
+
+fn replay_and_continue(version: u32) {
+    let (mut nodes, mut points) = unpack(version);
     (0..2).for_each(|_| nodes.start());
     let (owner, source) = (&nodes.servers[0], &nodes.servers[1]);
     assert_fenced(source);
@@ -85,7 +91,11 @@ fn the_owner_of_a_released_history_replays_and_continues_it() {
 
 #[test]
 fn a_replay_follows_a_released_archive_to_its_new_location() {
-    let (mut nodes, points) = unpack();
+    BACKUP_VERSIONS.into_iter().for_each(replay_after_move);
+}
+
+fn replay_after_move(version: u32) {
+    let (mut nodes, points) = unpack(version);
     nodes.start();
     let owner = &nodes.servers[0];
     let listed = |options: &str| {
@@ -109,7 +119,11 @@ fn a_replay_follows_a_released_archive_to_its_new_location() {
 
 #[test]
 fn a_new_cluster_takes_over_a_released_history_and_fences_its_owner() {
-    let (mut nodes, mut points) = unpack();
+    BACKUP_VERSIONS.into_iter().for_each(take_over_and_fence);
+}
+
+fn take_over_and_fence(version: u32) {
+    let (mut nodes, mut points) = unpack(version);
     std::fs::remove_dir_all(nodes.scratch.join("n2")).unwrap();
     std::fs::rename(nodes.scratch.join("n1"), nodes.scratch.join("n2")).unwrap();
     nodes.start();

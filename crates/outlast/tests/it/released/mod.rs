@@ -19,7 +19,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Where each release has its text records, newest first.
-const FOLDERS: [&str; 2] = ["edition-5/", ""];
+const FOLDERS: [&str; 3] = ["edition-6/", "edition-5/", ""];
+/// The cluster versions that have records of backups.
+#[cfg(target_os = "linux")]
+const BACKUP_VERSIONS: [u32; 2] = [5, 6];
 
 /// Returns the path of a record, after calling `write` if it is to be recorded.
 fn record(name: &str, write: impl FnOnce(&Path)) -> PathBuf {
