@@ -52,6 +52,12 @@ impl Hub {
         self.limits.lock().unwrap_or_else(PoisonError::into_inner).holds
     }
 
+    /// Whether a start by an entity replaces a finished instance. The entity cannot be told of a refusal, so only the
+    /// hub's own policy can forbid it.
+    pub fn lets_entities_replace(&self) -> bool {
+        self.limits.lock().unwrap_or_else(PoisonError::into_inner).id_reuse() != IdReuse::Reject
+    }
+
     /// The sizes of an instance or entity and its workers' limits, if its partition answers in time.
     pub fn check_size(&self, target: &InstanceId, within: Duration) -> BoxFuture<'_, Option<SizeCheck>> {
         let size = Some(SizeCheck { target: target.as_str().to_owned(), ..SizeCheck::default() });

@@ -347,7 +347,7 @@ pub const SETTINGS: &[Setting] = &[
         "hubs.id_reuse_policy",
         Kind::Choice(&["reject", "replace_finished"]),
         "reject",
-        "Default policy when a gRPC client, an entity or a parent starts an orchestration with the id of a finished instance. `reject` returns an error to the client or parent and drops the entity's start (OL-3018). `replace_finished` replaces the instance, as the Durable Task Scheduler and Durable Functions do. `outlast hub limit` overrides it for one hub. Use the same value on all nodes.",
+        "Default policy when a gRPC client or a parent starts an orchestration with the id of a finished instance. `reject` returns an error to the client or parent. `replace_finished` replaces the instance, as the Durable Task Scheduler and Durable Functions do. `outlast hub limit` overrides it for one hub. Use the same value on all nodes.",
     ),
     setting(
         "hubs.retention",

@@ -67,7 +67,9 @@ pub(super) async fn settle(
         hub.abandoned(&token);
         return Ok(());
     }
-    let outcome = kept(answer, shared.node.id_reuse_policy(hub));
+    let reuse =
+        if hub.lets_entities_replace() { IdReusePolicy::ReplaceFinished } else { IdReusePolicy::Reject };
+    let outcome = kept(answer, reuse);
     match outcome.and_then(|outcome| check_targets(shared.node.gateway().agreed().cluster_version(), outcome))
     {
         Ok(outcome) => match undeliverable::check_batch(hub, &token, &outcome).await {

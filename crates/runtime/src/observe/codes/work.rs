@@ -89,9 +89,9 @@ super::codes! { WORK_CODES
         "If `outlast instance show ID` still lists a finished activity as pending, restart its worker."
     }
     Warning START_DROPPED "OL-3018" "orchestration start was dropped: the instance id is in use" {
-        "An entity operation or schedule tick tried to start an orchestration with the id of an existing instance."
+        "An entity operation tried to start an orchestration with the id of an unfinished instance, or of a finished one in a hub whose id reuse policy is `reject`. Or the id of a schedule's run was taken."
         "No instance was started, and the existing one is unchanged. The operation or tick still succeeds and receives no error."
-        "No action is needed if the id is meant to prevent duplicates. Otherwise use a unique id for each start, or set `hubs.id_reuse_policy` to `replace_finished` so that entities can replace finished instances."
+        "No action is needed if the id is meant to prevent duplicates. Otherwise use a unique id for each start."
     }
     Warning EVENTS_WAIT "OL-3020" "lifecycle event feed is not configured yet" {
         "A partition did not respond when the node tried to apply the lifecycle event settings."
