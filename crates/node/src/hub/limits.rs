@@ -93,7 +93,7 @@ impl Hub {
 }
 
 impl Node {
-    /// The limits of a hub that an operator creates. It holds instances by default, once all nodes can.
+    /// The limits of a new hub. It holds instances by default, once all nodes can.
     pub async fn first_limits(&self, holds: Option<bool>) -> Result<Option<HubLimits>, HubError> {
         let holds = match holds {
             Some(holds) => holds,

@@ -255,7 +255,10 @@ impl Node {
         wanted: ReplicasWanted,
         by: &str,
     ) -> Result<Arc<Hub>, HubError> {
-        self.create_leased_hub(name, (divided, wanted), HubOptions::default(), by).await
+        let holds = self.config.hubs.on_nondeterminism.holds();
+        let limits = if holds { self.first_limits(None).await? } else { None };
+        let options = HubOptions { limits, ..HubOptions::default() };
+        self.create_leased_hub(name, (divided, wanted), options, by).await
     }
 
     /// Like [`Self::create_hub_with`], with options for the hub's lease and limits.

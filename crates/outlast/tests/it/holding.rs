@@ -7,7 +7,7 @@ use outlast_sdk::{Client, Context, Ended, Failure, Worker, orchestration};
 
 use crate::program::{Program, go, java, node, python};
 use crate::scratch::Scratch;
-use crate::server::Server;
+use crate::server::{Server, outlast};
 use crate::until::until_it_is;
 
 fn words(line: &str) -> Vec<&str> {
@@ -82,6 +82,22 @@ fn new_hubs_hold_unless_the_command_or_cluster_file_says_otherwise() {
     for (hub, policy) in [("a", "hold"), ("b", "hold"), ("c", "hold"), ("d", "fail")] {
         assert_eq!(server.run_json(&["hub", "limit", hub])["on_nondeterminism"], policy, "{hub}");
     }
+}
+
+#[test]
+fn a_hub_of_serve_holds_if_its_first_use_creates_it() {
+    let scratch = Scratch::new();
+    let data = scratch.join("data");
+    let settings = [
+        ("OUTLAST_HUBS__CREATE_ON_USE", "true"),
+        ("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"),
+        ("OUTLAST_HTTP__LISTEN", "127.0.0.1:0"),
+        ("OUTLAST_PEERS__LISTEN", "127.0.0.1:0"),
+    ];
+    let program = Program::start(outlast().args(["serve", "--data"]).arg(&data).envs(settings));
+    let server = Server::ready(&data, program);
+    server.run_json(&words("instance list"));
+    assert_eq!(server.run_json(&words("hub limit default"))["on_nondeterminism"], "hold");
 }
 
 /// In each program, the first replays have incompatible code.

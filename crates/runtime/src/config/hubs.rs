@@ -24,6 +24,8 @@ pub struct Hubs {
     pub mode: Mode,
     /// `hubs.id_reuse_policy`
     pub id_reuse_policy: IdReusePolicy,
+    /// `hubs.on_nondeterminism`
+    pub on_nondeterminism: api::OnNondeterminism,
     /// `hubs.retention`
     pub retention: Retention,
     /// `hubs.create_on_use`
@@ -51,6 +53,7 @@ impl Hubs {
                 "replace_finished" => IdReusePolicy::ReplaceFinished,
                 _ => IdReusePolicy::Reject,
             },
+            on_nondeterminism: api::OnNondeterminism::of(read.text("hubs.on_nondeterminism") == "hold"),
             retention: Retention::default(),
             create_on_use: read.flag("hubs.create_on_use"),
         }

@@ -349,6 +349,15 @@ pub const SETTINGS: &[Setting] = &[
         "reject",
         "Default policy when a gRPC client or a parent starts an orchestration with the id of a finished instance. `reject` returns an error to the client or parent. `replace_finished` replaces the instance, as the Durable Task Scheduler and Durable Functions do. `outlast hub limit` overrides it for one hub. Use the same value on all nodes.",
     ),
+    in_dev(
+        setting(
+            "hubs.on_nondeterminism",
+            Kind::Choice(&["hold", "fail"]),
+            "hold",
+            "What a task hub that an SDK or its first use creates does with an instance whose code does not match its history. `hold` keeps it until compatible code returns; `fail` ends it, as SDK test suites expect. `outlast hub limit` changes the policy of an existing hub.",
+        ),
+        "fail",
+    ),
     setting(
         "hubs.retention",
         Kind::Texts,
