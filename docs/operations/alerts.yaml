@@ -186,6 +186,12 @@ groups:
         annotations:
           summary: "The write queue on {{ $labels.instance }} has not emptied for ten minutes ({{ $value }} writes): a partition has no leader"
           next: "outlast node queued list; outlast status"
+      - alert: OutlastScheduleDropsTicks
+        expr: sum by (hub) (increase(outlast_schedule_ticks_dropped_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A schedule of task hub {{ $labels.hub }} has dropped ticks"
+          next: "outlast health show; outlast explain OL-3220"
       - alert: OutlastWebhookFails
         expr: sum by (hub) (rate(outlast_lifecycle_posts_failed_total[5m])) > 0
         for: 10m

@@ -69,7 +69,7 @@ pub struct NewSchedule {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime)]
     pub end_at: Option<String>,
-    /// How to handle missed ticks. Defaults to `skip`; `all` runs at most the last 1,000.
+    /// How to handle missed ticks. Defaults to `one`; `all` runs at most the last 1,000.
     #[serde(default)]
     pub catch_up: CatchUp,
     /// How to handle a tick while the previous run is active. Defaults to `skip`.
@@ -85,9 +85,9 @@ pub struct NewSchedule {
 #[serde(rename_all = "lowercase")]
 pub enum CatchUp {
     /// Skip them.
-    #[default]
     Skip,
     /// Run the latest.
+    #[default]
     One,
     /// Run them in order, at most the last 1,000.
     All,

@@ -38,6 +38,8 @@ const UNMOVED: &[(&str, &str)] = &[
     ("outlast_instances_expired_total", "this run keeps everything: `retention/tests.rs`"),
     ("outlast_lifecycle_events_total", "nobody has subscribed: `suites/events.rs` has receivers"),
     ("outlast_lifecycle_posts_failed_total", "as above, with receivers that fail"),
+    ("outlast_schedule_ticks_dropped_total", "this run has no schedule: `it/schedules.rs`"),
+    ("outlast_schedule_ticks_blocked", "as above"),
     ("outlast_work_items_without_worker", "this run's worker takes everything: `waiting` and `board`"),
     ("outlast_workers_refused_total", "no hub of this run belongs to an app: `strangers_tests`"),
     ("outlast_log_poisoned", "a failed sync: `storage/tests/storage/log_fault.rs` and `log_writer`"),

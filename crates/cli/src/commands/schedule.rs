@@ -103,7 +103,7 @@ pub(crate) struct Spec {
     /// Start no runs at or after this time, such as 2027-01-05T09:00Z or "in 2h"
     #[arg(long, value_name = "TIME", value_parser = crate::args::time::fixed)]
     end_at: Option<String>,
-    /// Which missed runs to start: skip, one or all [default: skip]
+    /// Which missed runs to start: skip, one or all [default: one]
     #[arg(long, value_name = "POLICY", value_parser = or_default::<api::CatchUp>)]
     catch_up: Option<api::CatchUp>,
     /// What to do if the previous run has not ended: skip, allow or wait [default: skip]
@@ -308,7 +308,7 @@ mod tests {
         assert_eq!(without_end["cron"], "0 2 * * *");
         assert_eq!(updated(&["--input", ""])["input"], Value::Null);
         let as_given = updated(&["--catch-up", "", "--overlap", ""]);
-        assert_eq!([&as_given["catch_up"], &as_given["overlap"]], ["skip", "skip"]);
+        assert_eq!([&as_given["catch_up"], &as_given["overlap"]], ["one", "skip"]);
         let elsewhere = updated(&["--zone", "Asia/Tokyo"]);
         assert_eq!((&elsewhere["cron"], &elsewhere["zone"]), (&before["cron"], &json!("Asia/Tokyo")));
         let create =

@@ -77,6 +77,7 @@ pub struct Hub {
     /// The remaining bytes of [`FILTERS_BYTES_MAX`].
     pub(super) filter_budget: Arc<Semaphore>,
     pub(super) trend: tokio::sync::Mutex<trend::Recorder>,
+    pub(super) tick_problems: crate::schedules::problems::TickProblems,
     pub(crate) webhook_failures: feeds::WebhookFailures,
     /// The newest limits and policies that this node has read.
     pub(super) limits: std::sync::Mutex<engine::catalog::HubLimits>,

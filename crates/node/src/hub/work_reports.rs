@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use super::blocked::BlockedWork;
 use crate::leases::follow::{Hold, choose_standby};
 use crate::leases::preflight::sample_untaken;
+use crate::schedules::problems::{self, TickProblem};
 use crate::survey::Survey;
 use crate::{Hub, Node};
 
@@ -55,6 +56,9 @@ pub struct WorkReport {
     /// Instances and entities whose work item was recently near the size limit.
     #[serde(default)]
     pub large: Vec<String>,
+    /// Schedules that have dropped ticks or cannot start one.
+    #[serde(default)]
+    pub ticks: Vec<TickProblem>,
     /// Why the last post failed, by webhook subscription.
     #[serde(default)]
     pub failing_webhooks: BTreeMap<String, String>,
@@ -149,6 +153,7 @@ impl WorkReport {
             abandoned,
             held: dispatch.oldest_held(),
             large: dispatch.recently_large(),
+            ticks: hub.tick_problems.report(now),
             failing_webhooks: hub.webhook_failures.by_subscription(),
             gaps: lease.map(|lease| dispatch.standby_gaps(&lease)).unwrap_or_default(),
         }
@@ -171,6 +176,7 @@ impl WorkReport {
             (sum.items, sum.most) = (sum.items + it.items, sum.most.max(it.most));
         });
         self.held = self.held.take().or(other.held);
+        self.ticks.extend(other.ticks);
         merge_by(&mut self.large, other.large, String::clone, |_, _| ());
         self.failing_webhooks.extend(other.failing_webhooks);
         for (site, missing) in other.gaps {
@@ -223,6 +229,7 @@ impl Node {
         mut blocked: BlockedWork,
     ) -> HubDiagnosis {
         let (lease, mut gaps) = (hub.lease().borrow().clone(), std::mem::take(&mut report.gaps));
+        let ticks = Box::pin(problems::unresolved(&hub, std::mem::take(&mut report.ticks), ANSWER_WAIT));
         let failover = async {
             let lease = lease.as_ref()?;
             let sampled = timeout(ANSWER_WAIT, add_open_instances(&hub, lease, &mut gaps));
@@ -239,9 +246,9 @@ impl Node {
         let is_subscribed = self.config.events.subscriptions.iter().any(|it| it.hub == hub.name());
         let letters =
             OptionFuture::from(is_subscribed.then(|| Box::pin(hub.count_dead_letters(ANSWER_WAIT))));
-        let (failover, _, sizes, letters) = tokio::join!(failover, examples, sizes, letters);
+        let (failover, _, sizes, letters, ticks) = tokio::join!(failover, examples, sizes, letters, ticks);
         let near_limit = sizes.into_iter().flatten().filter(SizeCheck::is_near_limit).collect();
-        report.gaps = gaps;
+        (report.gaps, report.ticks) = (gaps, ticks);
         HubDiagnosis {
             hub: hub.id(),
             name: hub.name().to_owned(),

@@ -628,6 +628,7 @@ impl Node {
             memory: self.volatile.register(view),
             limits: view.limits.clone().into(),
             trend: tokio::sync::Mutex::default(),
+            tick_problems: crate::schedules::problems::TickProblems::default(),
             webhook_failures: crate::hub::feeds::WebhookFailures::default(),
             filter_budget: Arc::new(tokio::sync::Semaphore::new(super::hub::FILTERS_BYTES_MAX)),
         });

@@ -2,11 +2,12 @@
 //!
 //! [`cron`] computes ticks, [`plan`] decides what to do with a due tick, `ticker` waits for it and `tick`
 //! proposes it. The engine applies each tick once, however often it is proposed
-//! (`engine::partition::schedules`).
+//! (`engine::partition::schedules`). [`problems`] records the ticks that have not run.
 
 pub mod cron;
 mod cron_field;
 pub mod plan;
+pub mod problems;
 #[cfg(test)]
 mod tests;
 mod tick;

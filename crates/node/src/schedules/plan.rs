@@ -151,7 +151,7 @@ fn choose(
         let later_is_due = next.is_some_and(|next| next <= now);
         let runs = match catch_up {
             CatchUp::All => ahead.is_none(),
-            CatchUp::One => !later_is_due,
+            CatchUp::One => !later_is_due || !is_missed(spec, tick, now),
             CatchUp::Skip => !is_missed(spec, if later_is_due { tick } else { tick.max(ended) }, now),
         };
         match next {
@@ -305,6 +305,13 @@ mod tests {
         assert_eq!(waited(110, 111), Some((Some(60), 0, Some(120))));
         assert_eq!(waited(230, 231), Some((Some(180), 2, Some(240))), "the last one alone");
         assert_eq!(waited(65, 111), Some((None, 1, Some(120))), "no leader ran when it ended");
+    }
+
+    #[test]
+    fn catching_up_one_run_keeps_the_ticks_that_are_not_missed() {
+        let mut view = view(CatchUp::One, Overlap::Allow, 60);
+        view.spec.grace = 90;
+        assert_eq!(planned(&view, OVER, 250), Some((Some(180), 2, Some(240))));
     }
 
     #[test]

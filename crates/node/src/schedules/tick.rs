@@ -17,6 +17,7 @@ use runtime::observe::codes;
 use tokio::sync::Semaphore;
 
 use super::plan::{self, Arrival, Previous};
+use super::problems::{TickCause, TickProblem, WaitingTick};
 use crate::{Hub, Node};
 
 /// Concurrent tick requests per node and partition. Thousands of ticks fall on the hour, and must not starve clients.
@@ -44,7 +45,8 @@ enum Attempt {
     Settled,
     /// Too early by this much, because a clock was adjusted.
     Early(Duration),
-    Held(OpenRun),
+    /// With the problem to report, and the monotonic time from which it is one.
+    Held(OpenRun, Box<TickProblem>, Duration),
     /// Too early by log time, or the schedule has changed.
     Refused,
 }
@@ -78,13 +80,18 @@ impl Ticks {
     pub(super) async fn fire(self: Arc<Self>, partition: PartitionId, name: String) {
         let mut watched: Option<(InstanceId, Watch)> = None;
         let mut arrival = Arrival::default();
+        let mut waiting = None;
         loop {
             // Boxed, so that it uses no memory while the tick waits.
-            match Box::pin(self.attempt(partition, &name, &mut arrival)).await {
+            let attempt = Box::pin(self.attempt(partition, &name, &mut arrival)).await;
+            if let Ok(Attempt::Held(OpenRun { is_seen: true, .. }, problem, overdue)) = &attempt {
+                waiting.get_or_insert_with(|| WaitingTick::new(&self.hub, (**problem).clone(), *overdue));
+            }
+            match attempt {
                 Ok(Attempt::Settled) => return,
                 // Log time that lags catches up by running a tenth faster.
                 Ok(Attempt::Early(by)) => tokio::time::sleep(SLEEP_MAX.min(by - by / 10)).await,
-                Ok(Attempt::Held(OpenRun { instance, is_seen })) => match &watched {
+                Ok(Attempt::Held(OpenRun { instance, is_seen }, ..)) => match &watched {
                     Some((run, watch)) if *run == instance => {
                         let at_most = if is_seen { SILENCE_MAX } else { AGAIN };
                         let _silent = tokio::time::timeout(at_most, watch.changed()).await;
@@ -125,10 +132,20 @@ impl Ticks {
         // Log time does not follow a forward clock jump, so the partition would refuse ticks chosen by the clock.
         let now = view.as_of.map_or(began, |as_of| as_of.min(began));
         match (plan::fire(&view, previous, now), ended) {
-            (Some(command), _) => self.propose(partition, &view, command).await,
+            (Some(command), ended) => {
+                // Before the proposal, whose commit aborts this task.
+                let open_run = ended.as_ref().err().map(|run| run.instance.as_str());
+                let at = self.node.clock().monotonic();
+                let dropped = self.hub.tick_problems.on_proposal(partition, &command, open_run, at);
+                self.hub.metrics().ticks_dropped.inc_by(dropped);
+                self.propose(partition, &view, command).await
+            }
             (None, Err(run)) if tick <= now => {
                 arrival.awaited_since = (!run.is_seen).then_some(began);
-                Ok(Attempt::Held(run))
+                let cause = TickCause::Blocked { run: run.instance.as_str().to_owned() };
+                let problem = Box::new(TickProblem::new(partition, name, view.generation, cause));
+                let grace_left = Duration::from_secs(view.spec.grace).saturating_sub(now.since(tick));
+                Ok(Attempt::Held(run, problem, self.node.clock().monotonic().saturating_add(grace_left)))
             }
             (None, _) => Ok(Attempt::Early(tick.since(now))),
         }

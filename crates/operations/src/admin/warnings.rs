@@ -13,6 +13,7 @@ use node::Node;
 use node::hub::blocked::{Blocked, BlockedWork};
 use node::hub::work_reports::HubDiagnosis;
 use node::queued::Queued;
+use node::schedules::problems::{TickCause, TickProblem};
 use partition::dispatch::{AbandonedItem, Kind, Queue};
 use runtime::config::{Config, Value};
 use runtime::observe::{codes, rfc3339};
@@ -78,7 +79,22 @@ pub fn of_work(diagnosis: &HubDiagnosis) -> Vec<Warning> {
         .chain(unresponsive)
         .chain(super::workers::warnings(diagnosis))
         .chain(of_webhooks(diagnosis))
+        .chain(largest(report.ticks.clone(), |_| 1, |problem| of_schedule(name, problem)))
         .collect()
+}
+
+fn of_schedule(hub: &str, TickProblem { schedule, cause, .. }: &TickProblem) -> Warning {
+    let dropped = |ticks: &u64| format!("dropped {ticks} {}", if *ticks == 1 { "tick" } else { "ticks" });
+    let (code, what) = match cause {
+        TickCause::Missed { ticks } => {
+            (&codes::TICKS_DROPPED, format!("{} past the grace period", dropped(ticks)))
+        }
+        TickCause::Overlapped { ticks, run } => {
+            (&codes::TICKS_DROPPED, format!("{} while its run {run:?} had not ended", dropped(ticks)))
+        }
+        TickCause::Blocked { run } => (&codes::TICK_BLOCKED, format!("waits for its run {run:?} to end")),
+    };
+    warning(code, format!("hub {hub}: schedule {schedule:?} {what}"))
 }
 
 fn of_webhooks(HubDiagnosis { name, report, dead_letters, .. }: &HubDiagnosis) -> Vec<Warning> {

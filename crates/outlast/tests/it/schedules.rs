@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::program::{Program, python};
 use crate::scratch::Scratch;
 use crate::server::Server;
-use crate::until::until;
+use crate::until::{until, until_it_is};
 
 const FAILURE: i32 = 1;
 const USAGE: i32 = 2;
@@ -39,6 +39,27 @@ fn seconds_of(ids: &[String]) -> BTreeSet<u32> {
 /// Whether the seconds are consecutive, allowing for a wrap at the hour.
 fn is_without_gap(seconds: &BTreeSet<u32>) -> bool {
     seconds.iter().filter(|second| !seconds.contains(&((**second + 1) % 3_600))).count() == 1
+}
+
+#[test]
+fn dropped_and_blocked_ticks_are_reported_until_the_schedule_changes() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.join("data"));
+    for (name, overlap) in [("drops", "skip"), ("waits", "wait")] {
+        let line =
+            format!("schedule create {name} --orchestration ship --every 1s --grace 1s --overlap {overlap}");
+        assert_eq!(server.run_json(&Vec::from_iter(line.split(' ')))["catch_up"], "one");
+    }
+    let reported = |health: &str| ["OL-3220", "OL-3221"].map(|code| health.contains(code));
+    until_it_is(|| server.get("/api/v1/health"), |it| reported(it) == [true, true]);
+    let metrics = server.get("/metrics");
+    assert!(!metrics.contains(r#"outlast_schedule_ticks_blocked{hub="default"} 0"#), "{metrics}");
+    assert!(metrics.contains(r#"outlast_schedule_ticks_dropped_total{hub="default"} "#), "{metrics}");
+    assert!(!metrics.contains(r#"outlast_schedule_ticks_dropped_total{hub="default"} 0"#), "{metrics}");
+    for name in ["drops", "waits"] {
+        server.run_json(&["schedule", "pause", name]);
+    }
+    until_it_is(|| server.get("/api/v1/health"), |it| reported(it) == [false, false]);
 }
 
 #[test]

@@ -158,6 +158,16 @@ super::codes! { WORK_CODES
         "Its turns move to other workers. Until it responds, it gets only one trial item every 30 seconds. Its activities stay with it until it disconnects or they time out."
         "Check the worker's logs, and restart it. If long activities occupy all of its threads, give it more threads or fewer activity slots."
     }
+    Warning TICKS_DROPPED "OL-3220" "schedule dropped ticks" {
+        "Ticks were delayed beyond the grace period, usually by an outage, and the catch-up policy did not run them all. Or they fell due while the previous run had not ended."
+        "Those runs never start. Missed ticks are reported for a day, and overlapped ones until the next run. Triggering or changing the schedule also ends the warning."
+        "If a run is needed, start it with `outlast schedule trigger NAME`. To keep every tick, use `outlast schedule update NAME --catch-up all --overlap wait`."
+    }
+    Warning TICK_BLOCKED "OL-3221" "schedule is blocked by its previous run" {
+        "A tick has waited beyond the grace period for the previous run to end."
+        "The schedule starts no run until that one has ended."
+        "See what the run waits for with `outlast instance show ID`. Let it finish, or terminate it."
+    }
     Warning DEAD_LETTERS "OL-3280" "webhook subscription has dead letters" {
         "The receiver rejected lifecycle events, or did not accept them within `events.retry_for`."
         "The receiver lacks these events. They are kept, and this warning lasts until it has accepted them or the subscription is retired."

@@ -95,6 +95,10 @@ pub struct HubMetrics {
     pub events_missed: Counter,
     /// Webhook requests that failed and are retried.
     pub posts_failed: Counter,
+    /// Schedule ticks that started no run.
+    pub ticks_dropped: Counter,
+    /// Due ticks that wait for their schedule's previous run.
+    pub ticks_blocked: Gauge,
 }
 
 /// One family per metric, labelled by hub.
@@ -133,6 +137,8 @@ pub(super) struct HubFamilies {
     pub(super) workers_refused: Counters,
     pub(super) deliveries: Counters,
     pub(super) posts_failed: Counters,
+    pub(super) ticks_dropped: Counters,
+    pub(super) ticks_blocked: Gauges,
 }
 
 impl HubFamilies {
@@ -172,6 +178,8 @@ impl HubFamilies {
             workers_refused: Counters::default(),
             deliveries: Counters::default(),
             posts_failed: Counters::default(),
+            ticks_dropped: Counters::default(),
+            ticks_blocked: Gauges::default(),
         };
         register.hubs(&families);
         families
@@ -226,6 +234,8 @@ impl HubFamilies {
             events_refused: self.deliveries.get_or_create_owned(&and("result", "refused")),
             events_missed: self.deliveries.get_or_create_owned(&and("result", "missed")),
             posts_failed: self.posts_failed.get_or_create_owned(&plain),
+            ticks_dropped: self.ticks_dropped.get_or_create_owned(&plain),
+            ticks_blocked: self.ticks_blocked.get_or_create_owned(&plain),
         }
     }
 
@@ -251,6 +261,7 @@ impl HubFamilies {
             &self.workers_refused,
             &self.deliveries,
             &self.posts_failed,
+            &self.ticks_dropped,
         ];
         let gauges = [
             &self.waiting,
@@ -261,6 +272,7 @@ impl HubFamilies {
             &self.held,
             &self.stuck_entities,
             &self.lock_issues,
+            &self.ticks_blocked,
             &self.instances,
         ];
         let histograms = [

@@ -162,8 +162,15 @@ impl Register {
             hubs.deliveries.clone(),
         );
         self.add("lifecycle_posts_failed", "hub", "Webhook requests that failed", hubs.posts_failed.clone());
+        self.schedules(hubs);
         self.execution(hubs);
         self.work(hubs);
+    }
+
+    fn schedules(&mut self, hubs: &HubFamilies) {
+        let (dropped, blocked) = (hubs.ticks_dropped.clone(), hubs.ticks_blocked.clone());
+        self.add("schedule_ticks_dropped", "hub", "Schedule ticks that started no run", dropped);
+        self.add("schedule_ticks_blocked", "hub", "Due ticks that wait for the previous run", blocked);
     }
 
     fn execution(&mut self, hubs: &HubFamilies) {
