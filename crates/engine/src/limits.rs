@@ -63,6 +63,8 @@ pub const LOCK_SET_MAX: usize = 100;
 pub const SCHEDULES_MAX: u64 = 10_000;
 /// Tags on one instance.
 pub const TAGS_MAX: usize = 64;
+/// Bytes of tags that the children of one turn inherit, all of which its entry writes.
+pub const INHERITED_TAG_BYTES_MAX: usize = 64 << 20;
 /// Depth of nested failure details that is kept.
 pub const FAILURE_DEPTH_MAX: usize = 32;
 /// Bytes a history or inbox chunk grows to before the next one is begun: small enough that

@@ -119,6 +119,7 @@ pub(crate) fn action(text: &str, now: Timestamp) -> Action {
             instance_id: words.get("id").unwrap_or_default(),
             name,
             input,
+            tags: words.get("tag").into_iter().map(|tag| (tag, "own".to_owned())).collect(),
             ..Default::default()
         }),
         "timer" => {

@@ -106,6 +106,8 @@ impl Server {
             self.deliver_event(parent, Some(execution), Event::SubOrchestrationInstanceFailed(failed));
             return;
         }
+        let mut tags = self.instances.get(parent).map(|it| it.started.tags.clone()).unwrap_or_default();
+        tags.extend(child.tags);
         let parent = pb::OrchestrationInstance {
             instance_id: parent.to_owned(),
             execution_id: Some(execution.to_owned()),
@@ -119,7 +121,7 @@ impl Server {
                 orchestration_instance: Some(parent),
                 ..Default::default()
             }),
-            tags: child.tags,
+            tags,
             ..Default::default()
         };
         self.begin(&id, started);

@@ -16,7 +16,7 @@ use crate::limits;
 use crate::partition::apply::entities::asking;
 use crate::partition::apply::rewind::redelivery;
 use crate::partition::apply::rewind::unfail::{Name, Role, role};
-use crate::partition::apply::{confirmation, event};
+use crate::partition::apply::{confirmation, event, inherited_tags};
 use crate::partition::command::{
     self, LockRoute, MessageBody, Moment, Parent, Redelivery, StartChild, TerminateInstance,
 };
@@ -53,7 +53,10 @@ pub(super) fn perform_all(
 ) -> Loaded<Outcome> {
     let (actions, lock_way, replaces_finished) = (&turn.actions, turn.lock_way(), turn.replaces_finished);
     let refusal = refusal(state.cluster_version, actions)
-        .or_else(|| asking::refusal(state.cluster_version, instance, actions));
+        .or_else(|| asking::refusal(state.cluster_version, instance, actions))
+        .or_else(|| {
+            Some(FailureDetails::new(LIMIT_EXCEEDED, inherited_tags::excess(state, instance, actions)?))
+        });
     if let Some(failure) = refusal {
         let complete =
             CompleteOrchestration { failure_details: Some(failure), ..CompleteOrchestration::default() };
@@ -327,7 +330,7 @@ fn start_child(
         name: action.name.clone(),
         version: action.version.clone(),
         input: action.input.clone(),
-        tags: action.tags.clone(),
+        tags: inherited_tags::of_child(state, instance, &action.tags),
         trace: action.parent_trace_context.clone(),
         replaces_finished: step.replaces_finished,
         redelivery: step.redelivery.take(),

@@ -12,6 +12,7 @@ mod continue_as_new;
 mod entities;
 mod fire_timers;
 mod hold;
+mod inherited_tags;
 mod lifecycle;
 mod mark_stuck;
 mod purge;

@@ -4,7 +4,7 @@ use super::causes::stems_from_non_determinism;
 use super::plan::Plan;
 use super::{redelivery, rewind};
 use crate::id::InstanceId;
-use crate::partition::apply::{lifecycle, receive_messages, terminate};
+use crate::partition::apply::{inherited_tags, lifecycle, receive_messages, terminate};
 use crate::partition::command::{
     ChildRewind, MessageBody, Parent, Redelivery, ResetPoint, Rewind, RewindChild, StartChild,
     TerminateInstance,
@@ -48,7 +48,7 @@ pub(super) fn relink(
                 name: created.name.clone(),
                 version: created.version.clone(),
                 input: created.input.clone(),
-                tags: created.tags.clone(),
+                tags: inherited_tags::of_child(state, instance, &created.tags),
                 trace: created.parent_trace_context.clone(),
                 // A rewind must not remove an instance that has taken the id since.
                 replaces_finished: false,
