@@ -192,6 +192,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::NODES_OLDER, StatusCode::CONFLICT),
     (&codes::INBOX_FULL, StatusCode::TOO_MANY_REQUESTS),
     (&codes::ENTITY_NOT_FOUND, StatusCode::NOT_FOUND),
+    (&codes::ENTITY_HAS_BACKLOG, StatusCode::CONFLICT),
     (&codes::MAILBOX_FULL, StatusCode::TOO_MANY_REQUESTS),
     (&codes::CURSOR_INVALID, StatusCode::BAD_REQUEST),
     (&codes::UNSUPPORTED, StatusCode::NOT_IMPLEMENTED),

@@ -228,6 +228,9 @@ impl Partition {
                 Effect::WithdrawTurn { instance } => {
                     outputs.perform.push(Perform::TurnEnded(instance, Ended::Accepted));
                 }
+                Effect::WithdrawBatch { entity } => {
+                    outputs.perform.push(Perform::BatchEnded(entity, Ended::Accepted));
+                }
                 Effect::HoldTurn { instance, first_reason } => {
                     if let Some(reason) = first_reason {
                         leader.hold(index, AwaitingCommit::Perform(Perform::InstanceHeld(instance, reason)));

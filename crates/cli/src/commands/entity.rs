@@ -62,7 +62,7 @@ pub(crate) enum Entity {
         #[command(flatten)]
         consent: Consent,
     },
-    /// Delete the state of entities. Pending operations then run without state
+    /// Delete the state of entities. Pending operations then run without state, or are discarded if the entity is stopped
     Delete {
         /// Entity ids, or - to read them from standard input
         #[arg(required = true)]
@@ -211,7 +211,10 @@ impl Entity {
             }
             Self::Delete { ids, consent } => {
                 let ids = batch::entity_ids(ids)?;
-                consent.check(&format!("delete the state of {}", ids.join(", ")))?;
+                consent.check(&format!(
+                    "delete the state of {}, and any pending operations if stopped",
+                    ids.join(", ")
+                ))?;
                 let delete = async |id: &str| api::delete_entity(hub, id).or_queue(false);
                 batch::each(&ids, delete, "entities", DELETED, global).await
             }

@@ -51,6 +51,11 @@ pub enum Effect {
         /// The instance id.
         instance: InstanceId,
     },
+    /// Cancels an entity's offered batch, whose operations were discarded.
+    WithdrawBatch {
+        /// The entity.
+        entity: EntityId,
+    },
     /// A turn's result was discarded, and the turn is to be retried after a backoff: [`Durability::Proposed`].
     HoldTurn {
         /// The instance id.
@@ -129,6 +134,7 @@ impl Effect {
             Self::OfferTurn { .. }
             | Self::OfferBatch { .. }
             | Self::WithdrawTurn { .. }
+            | Self::WithdrawBatch { .. }
             | Self::HoldTurn { .. }
             | Self::WakeAt(_)
             | Self::AwaitTermination { .. }

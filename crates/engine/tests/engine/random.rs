@@ -92,6 +92,7 @@ impl World {
                     assert!(open.is_none(), "{activity:?} is open and was withdrawn");
                 }
                 Effect::Reply(_)
+                | Effect::WithdrawBatch { .. }
                 | Effect::HoldTurn { .. }
                 | Effect::Send { .. }
                 | Effect::Acknowledge { .. }
@@ -495,6 +496,7 @@ impl World {
             }
             Effect::OfferTurn { .. }
             | Effect::WithdrawTurn { .. }
+            | Effect::WithdrawBatch { .. }
             | Effect::HoldTurn { .. }
             | Effect::WithdrawActivity { .. }
             | Effect::Reply(_)

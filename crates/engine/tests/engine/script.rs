@@ -166,6 +166,7 @@ impl Script {
             Effect::OfferTurn { .. }
             | Effect::OfferBatch { .. }
             | Effect::WithdrawTurn { .. }
+            | Effect::WithdrawBatch { .. }
             | Effect::HoldTurn { .. }
             | Effect::WithdrawActivity { .. }
             | Effect::Reply(_)

@@ -259,6 +259,7 @@ pub(crate) fn effect(effect: &Effect) -> String {
             format!("hold turn of {instance}: {}", first_reason.as_deref().unwrap_or("again"))
         }
         Effect::WithdrawTurn { instance } => format!("withdraw turn of {instance}"),
+        Effect::WithdrawBatch { entity } => format!("withdraw batch of {entity}"),
         Effect::WithdrawActivity { activity } => {
             format!("withdraw activity {} of {}", key(activity), activity.instance)
         }

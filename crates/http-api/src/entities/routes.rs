@@ -218,7 +218,8 @@ async fn unlock(
 
 /// Deletes an entity's state.
 ///
-/// Pending operations then run on an entity without state.
+/// Pending operations then run on an entity without state. If the entity is stopped, they are discarded instead, and
+/// calls fail. An entity that has only pending operations must be stopped first.
 #[route(
     delete, path = "/api/v1/hubs/{hub}/entities/{id}",
     tag = "entities", operation_id = "deleteEntity",
@@ -240,7 +241,14 @@ async fn delete(
     match app.api.submit(path.hub.clone(), path.id.as_instance().clone(), command).await? {
         Reply::Purged { count: 0 } => {
             let found = app.api.entity(path.hub, path.id.clone()).await?;
-            found.map(|_| JsonBody(Purged { schema: SCHEMA, purged: 0 })).ok_or_else(|| not_found(&path.id))
+            match found.ok_or_else(|| not_found(&path.id))?.backlog {
+                0 => Ok(JsonBody(Purged { schema: SCHEMA, purged: 0 })),
+                backlog => {
+                    let detail =
+                        format!("entity {:?} has no state, but a backlog of {backlog}", path.id.as_str());
+                    Err(Problem::new(&codes::ENTITY_HAS_BACKLOG, detail))
+                }
+            }
         }
         Reply::Purged { count } => Ok(JsonBody(Purged { schema: SCHEMA, purged: count })),
         Reply::Done | Reply::Unchanged | Reply::Started { .. } => {

@@ -73,7 +73,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::Rewind(c) => client(state, call(&c.request), |s| rewind::apply(s, c)),
         Command::ResendEvents(c) => client(state, call(&c.request), |s| feed::apply::resend(s, c)),
         Command::SignalEntity(c) => client(state, call(&c.request), |s| entities::requests::signal(s, c)),
-        Command::DeleteEntity(c) => client(state, call(&c.request), |s| entities::requests::delete(s, c)),
+        Command::DeleteEntity(c) => client(state, call(&c.request), |s| entities::delete::apply(s, c)),
         Command::ReleaseLock(c) => {
             client(state, call(&c.request), |s| entities::requests::release_lock(s, c))
         }

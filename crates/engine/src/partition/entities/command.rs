@@ -22,7 +22,7 @@ pub struct SignalEntity {
     pub event: Box<HistoryEvent>,
 }
 
-/// Deletes an entity's state. Queued operations then find no state.
+/// Deletes an entity's state. Queued operations then find no state, or are discarded if the entity is stopped.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteEntity {
     /// The entity id.

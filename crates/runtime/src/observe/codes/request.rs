@@ -378,6 +378,11 @@ super::codes! { REQUEST_CODES
         "Nothing was changed."
         "Reset to a later event, or pass `--allow-event-loss` (`allow_event_loss=true`) and raise the missing events again."
     }
+    Error ENTITY_HAS_BACKLOG "OL-2220" "entity has only pending operations" {
+        "The entity has no state to delete. A deletion discards pending operations only if the entity is stopped, and not those that wait for a lock."
+        "Nothing was changed. The operations run when a worker handles the entity."
+        "To discard them, run `outlast entity stop ID`, then delete it again. If it is locked, end the holder first."
+    }
     Error REWIND_REPEATS_WORK "OL-2240" "rewind may repeat work" {
         "A sub-orchestration that the rewind needs was purged or terminated, and would start from its beginning. Or the code may have caught a failure that the rewind would retry."
         "Nothing was changed."

@@ -26,7 +26,7 @@ super::codes! { WORK_CODES
     Warning NO_WORKER "OL-3005" "no worker is available for pending work" {
         "No connected worker handles this orchestration or activity name and version. A worker without filters receives the work once and is skipped after it reports the name as unregistered. Python before 1.4.0 must register entities in lower case."
         "The affected instances wait until a matching worker connects. No data is lost."
-        "Start a worker that registers the name. Check the spelling and version with `outlast instance show ID`."
+        "Start a worker that registers the name. Check the spelling and version with `outlast instance show ID`. Remove a misspelt entity with `outlast entity stop ID` and `outlast entity delete ID`."
     }
     Warning TERMINATION_FORCED "OL-3006" "instance was terminated without worker confirmation" {
         "No worker confirmed the termination within `work.termination_wait`."

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::id::{EntityId, InstanceId};
 use crate::limits;
 use crate::mutants;
-use crate::partition::apply::entities::{STUCK, failed, reply};
+use crate::partition::apply::entities::{STUCK, delete, failed, reply};
 use crate::partition::command::{
     AdvanceEntity, CompleteEntityBatch, MarkEntityStuck, MessageBody, OperationActionKind, RequestId,
     StartDetached,
@@ -148,10 +148,12 @@ pub(in crate::partition::apply) fn mark_stuck(state: &mut State, command: &MarkE
     Ok(Reply::Done)
 }
 
-/// Continues skipping cancelled lock requests, or failing the pending calls of a stuck entity.
+/// Continues skipping cancelled lock requests, discarding a deleted entity's operations, or failing the pending calls of a stuck entity.
 pub(in crate::partition::apply) fn advance(state: &mut State, command: &AdvanceEntity) -> Loaded<()> {
     let Some(mut entity) = state.entity_named(&command.entity)? else { return Ok(()) };
-    if entity.row.sifting {
+    if entity.row.discarding > 0 {
+        delete::discard(state, &mut entity)?;
+    } else if entity.row.sifting {
         sift(state, &mut entity)?;
     } else if !entity.row.advancing {
         return Ok(());

@@ -1,6 +1,6 @@
 //! Applies entity operations and locks in order.
 //!
-//! - `requests`: client requests
+//! - `requests`, `delete`: client requests
 //! - `batch`: batch results, and batches that no worker can run
 //! - `asking`: signals, calls, locks and unlocks from orchestrations
 //! - `locking`: lock acquisition across entities
@@ -10,6 +10,7 @@
 
 pub(super) mod asking;
 pub(super) mod batch;
+pub(super) mod delete;
 pub(super) mod locking;
 pub(super) mod requests;
 

@@ -1,10 +1,8 @@
-//! Client requests to signal an entity, delete its state or repair it manually.
+//! Client requests to signal an entity or repair it manually.
 
 use crate::limits;
 use crate::partition::apply::entities::{Arrival, arrive};
-use crate::partition::command::{
-    DeleteEntity, EntityOperation, ReleaseLock, ResumeEntity, SignalEntity, StopEntity,
-};
+use crate::partition::command::{EntityOperation, ReleaseLock, ResumeEntity, SignalEntity, StopEntity};
 use crate::partition::effect::{Refusal, Reply};
 use crate::partition::state::State;
 use crate::rows::Loaded;
@@ -15,18 +13,6 @@ pub(in crate::partition::apply) fn signal(state: &mut State, command: &SignalEnt
         Arrival::Waits => Reply::Done,
         Arrival::Full => Reply::Refused(Refusal::MailboxFull),
     })
-}
-
-/// Deletes the state, so that queued operations find none. A batch in flight is dispatched again, or it would restore
-/// the old state.
-pub(in crate::partition::apply) fn delete(state: &mut State, command: &DeleteEntity) -> Loaded<Reply> {
-    let found = state.entity_named(&command.entity)?.filter(|entity| entity.row.state_bytes.is_some());
-    let Some(mut entity) = found else { return Ok(Reply::Purged { count: 0 }) };
-    state.record_purge(entity.id.as_str(), &command.caller, false)?;
-    state.set_state(&mut entity, None)?;
-    entity.row.turn += 1;
-    state.settle(entity)?;
-    Ok(Reply::Purged { count: 1 })
 }
 
 pub(in crate::partition::apply) fn release_lock(state: &mut State, command: &ReleaseLock) -> Loaded<Reply> {

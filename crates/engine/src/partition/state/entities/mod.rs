@@ -62,6 +62,9 @@ pub(crate) struct EntityRow {
     /// Calls remain to be failed; only the holder's if the entity is locked. Invariant: implies `stuck`.
     #[prost(bool, tag = "13")]
     pub(crate) sifting: bool,
+    /// Queued items that a deletion has yet to discard.
+    #[prost(uint32, tag = "14")]
+    pub(crate) discarding: u32,
 }
 
 impl Row for EntityRow {}
@@ -100,12 +103,12 @@ impl Entity {
     pub(crate) fn has_batch(&self) -> bool {
         let row = &self.row;
         let ready = if row.lock.is_some() { length(row.ahead) } else { self.backlog() };
-        ready > 0 && row.stuck.is_none() && !row.advancing
+        ready > 0 && row.stuck.is_none() && !row.advancing && row.discarding == 0
     }
 
     /// Whether a paged pass over its mailbox is unfinished.
     pub(crate) fn is_scanning(&self) -> bool {
-        self.row.advancing || self.row.sifting
+        self.row.advancing || self.row.sifting || self.row.discarding > 0
     }
 
     /// Whether the entity is empty and can be removed.
