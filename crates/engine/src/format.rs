@@ -95,6 +95,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         keys::MAILBOX => mailbox(value),
         keys::SCHEDULED => is::<ScheduledRow>(value),
         keys::STOPPED => is::<StoppedRow>(value),
+        keys::UNCONFIRMED => is::<crate::partition::recheck::UnconfirmedRow>(value),
         keys::LOCK_REQUEST => is::<LockRequestRow>(value),
         keys::LOCKED => is::<LockedRow>(value),
         schedules::SCHEDULE => is::<schedules::ScheduleRow>(value),

@@ -240,6 +240,7 @@ fn visit_command<E>(
         | Command::FireTimers(_)
         | Command::Sweep(_)
         | Command::BackfillIndex(_)
+        | Command::Recheck(_)
         | Command::MarkStuck(_)
         | Command::ForceTerminate(_)
         | Command::ConfigureFeed(_)

@@ -20,6 +20,7 @@ pub mod lifecycle;
 pub mod lists;
 pub mod otlp;
 pub mod queued;
+pub mod recheck;
 pub mod replicas;
 pub mod retention;
 pub mod schedules;

@@ -29,7 +29,7 @@ use node::cluster::{Place, watchdog};
 use node::lifecycle::background;
 use node::queued;
 use node::{Node, Platform, StartError};
-use node::{events, retention, schedules};
+use node::{events, recheck, retention, schedules};
 use operations::backup::{BackupService, ObjectStores};
 use operations::hosting::{self, Agent, Endpoint, Endpoints};
 use peers::Refusal;
@@ -275,6 +275,7 @@ fn spawn_background(
     background::spawn_dispatch_ticks(node, tasks);
     events::spawn(node, tasks);
     schedules::spawn(node, until_drain);
+    recheck::spawn(node, until_drain);
     retention::spawn(node, until_drain);
     queued::spawn(node, until_drain);
     spawn_warnings(node, tasks);

@@ -128,8 +128,6 @@ public abstract class EntityCallTests(bool usesMessages) : SdkTest
     private Task<IHost> StartCounterAsync(bool messages) => StartWorkerAsync(worker =>
     {
         worker.AddTasks(tasks => tasks.AddEntity<Counter>());
-        // Signals must be due within this interval; see docs/guides/dotnet.md.
-        worker.Configure(options => options.MaximumTimerInterval = TimeSpan.FromDays(365));
         if (messages)
         {
             worker.UseGrpc(options => options.ConfigureForAzureManaged());

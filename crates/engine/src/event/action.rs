@@ -21,6 +21,15 @@ pub struct Action {
     pub kind: Option<ActionKind>,
 }
 
+impl Action {
+    /// The entity signal that it sends, if that has a due time and an id.
+    pub fn scheduled_signal(&self) -> Option<&EntityOperationSignaled> {
+        let Some(ActionKind::SendEntityMessage(message)) = &self.kind else { return None };
+        let Some(EntityMessage::EntityOperationSignaled(signal)) = &message.kind else { return None };
+        (signal.scheduled_time.is_some() && !signal.request_id.is_empty()).then_some(signal)
+    }
+}
+
 /// The kinds of [`Action`], with the protocol's field numbers.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum ActionKind {

@@ -18,7 +18,7 @@ pub use action::*;
 pub use entity::*;
 pub use failure::*;
 pub use kinds::*;
-pub use peek::kind_in;
+pub use peek::{INPUT_OMITTED, kind_in};
 pub use texts::*;
 
 /// One event of a history or an inbox.

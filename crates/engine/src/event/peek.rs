@@ -5,6 +5,9 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 /// The field number of [`super::HistoryEvent::timestamp`]. Higher numbers are event kinds.
 const TIMESTAMP: u32 = 2;
 
+/// Ends a past event whose input was left out of a work item: field 5001, which workers skip, set to 1.
+pub const INPUT_OMITTED: [u8; 4] = [0xc8, 0xb8, 0x02, 0x01];
+
 /// The field number and encoded body of an encoded event's kind.
 pub fn kind_in(mut event: &[u8]) -> Option<(u32, &[u8])> {
     while !event.is_empty() {

@@ -24,6 +24,8 @@ use crate::partition::import::ImportInstance;
 use crate::partition::maintenance::Maintain;
 pub use crate::partition::message::*;
 pub use crate::partition::payloads::StorePayload;
+pub use crate::partition::quirks::{QUIRKS_SINCE, WorkerQuirks};
+pub use crate::partition::recheck::Recheck;
 pub use crate::partition::replay_check::{HOLDING_SINCE, ReplayCheck};
 pub use crate::partition::request::RequestId;
 use crate::partition::schedules::command::{ChangeSchedule, FireSchedule, PutSchedule};
@@ -42,7 +44,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 240, 260, 261"
+        tags = "10, 11, 12, 13, 14, 15, 18, 19, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30, 31, 32, 33, 50, 51, 70, 71, 72, 73, 74, 80, 81, 82, 83, 85, 86, 90, 95, 96, 160, 220, 240, 260, 261"
     )]
     pub command: Option<Command>,
 }
@@ -163,6 +165,9 @@ pub enum Command {
     /// Leader: the next page of the index backfill. From cluster version 6 on.
     #[prost(message, tag = "261")]
     BackfillIndex(BackfillIndex),
+    /// Leader: replay a page of the instances whose last turn did nothing. From cluster version 7 on.
+    #[prost(message, tag = "220")]
+    Recheck(Recheck),
     /// Leader: a work item that no worker can finish.
     #[prost(message, tag = "73")]
     MarkStuck(MarkStuck),
@@ -383,7 +388,7 @@ pub struct CompleteOrchestrationTurn {
     /// The orchestration's actions, in order.
     #[prost(message, repeated, tag = "8")]
     pub actions: Vec<Action>,
-    /// Absent: leave as is.
+    /// Absent: the code has none. Before cluster version 7, it was left as it was.
     #[prost(string, optional, tag = "9")]
     pub custom_status: Option<String>,
     /// Passed to the worker with the next turn.
@@ -401,6 +406,9 @@ pub struct CompleteOrchestrationTurn {
     /// From cluster version 6.
     #[prost(message, optional, boxed, tag = "202")]
     pub check: Option<Box<ReplayCheck>>,
+    /// From cluster version 7.
+    #[prost(message, optional, tag = "220")]
+    pub quirks: Option<WorkerQuirks>,
 }
 
 /// Turn results that share an entry. Each is applied or refused as if it were alone, in this order.

@@ -66,6 +66,8 @@ pub enum Violation {
     IndexesMatchInstances(String),
     /// The index of pending terminations has a missing or extra entry.
     TerminationsAreFound(String),
+    /// The queue of unconfirmed instances has a missing or extra entry.
+    UnconfirmedAreQueued(String),
     /// An ended instance has pending events or open tasks, or its history does not record the end.
     EndedIsQuiet(String),
     /// Two instances share rows, or a number in use was never allocated.
@@ -112,6 +114,7 @@ pub fn check(rows: &WorkingSet) -> Option<Violation> {
         feed_is_contiguous,
         schedules_are_two_rows,
         ticks_never_early,
+        unconfirmed_are_queued,
     ];
     let more = [timers_are_two_rows, outbox_until_acknowledged, finished_lists_ended, terminations_are_found];
     let more = more
@@ -317,6 +320,15 @@ fn terminations_are_found(all: &Everything) -> Option<Violation> {
         all.table_rows(KeyBuilder::table(keys::TERMINATION)).map(|(key, _)| key.clone()).collect();
     let odd = kept.symmetric_difference(&expected).next();
     unless(odd.is_none(), Violation::TerminationsAreFound, || format!("{odd:?}"))
+}
+
+fn unconfirmed_are_queued(all: &Everything) -> Option<Violation> {
+    let queued = all.instances().filter_map(|i| i.row.unconfirmed).filter(|it| !it.is_rechecking());
+    let expected: BTreeSet<Key> = queued.map(|it| keys::unconfirmed(it.place)).collect();
+    let kept: BTreeSet<Key> =
+        all.table_rows(KeyBuilder::table(keys::UNCONFIRMED)).map(|(key, _)| key.clone()).collect();
+    let odd = kept.symmetric_difference(&expected).next();
+    unless(odd.is_none(), Violation::UnconfirmedAreQueued, || format!("{odd:?}"))
 }
 
 fn history_is_whole(all: &Everything, instance: &Instance) -> Option<Violation> {

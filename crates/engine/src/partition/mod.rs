@@ -19,6 +19,8 @@ mod outstanding;
 mod past_reply;
 mod payloads;
 pub mod purges;
+mod quirks;
+pub(crate) mod recheck;
 mod redelivery;
 pub mod relations;
 mod replay_check;

@@ -20,4 +20,7 @@ pub struct ReplayCheck {
     /// The id of the action that ends the execution, if the SDK numbers it after all steps.
     #[prost(int32, optional, tag = "4")]
     pub end: Option<i32>,
+    /// The SDK never requests a recorded step's id again, unless its code has changed. From cluster version 7.
+    #[prost(bool, tag = "5")]
+    pub has_unique_ids: bool,
 }

@@ -103,6 +103,7 @@ impl Command {
             | Self::FireTimers(_)
             | Self::Sweep(_)
             | Self::BackfillIndex(_)
+            | Self::Recheck(_)
             | Self::MarkStuck(_)
             | Self::ForceTerminate(_)
             | Self::ConfigureFeed(_)

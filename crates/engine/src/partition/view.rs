@@ -190,6 +190,7 @@ pub struct HistoryPage {
 
 /// How many instances there are.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct Counts {
     /// By status.
     pub by_status: BTreeMap<StatusName, u64>,
@@ -201,6 +202,8 @@ pub struct Counts {
     pub stuck_entities: u64,
     /// Whether any entity is locked.
     pub has_locks: bool,
+    /// Whether any instance awaits a [`Recheck`](crate::partition::command::Recheck).
+    pub has_unconfirmed: bool,
 }
 
 /// A partition's metadata.
@@ -626,7 +629,9 @@ pub fn counts(rows: &WorkingSet) -> Result<Counts, Needs> {
     let mut counts = meta.counts.unwrap_or_default();
     let by_status = StatusName::ALL.into_iter().map(|status| (status, *counts.of(status))).collect();
     let locked = Transaction::new(rows).range(&Range::all(KeyBuilder::table(keys::LOCKED), 1))?;
+    let unconfirmed = Transaction::new(rows).range(&Range::all(KeyBuilder::table(keys::UNCONFIRMED), 1))?;
     Ok(Counts {
+        has_unconfirmed: !unconfirmed.is_empty(),
         by_status,
         stuck: counts.stuck,
         held: counts.held,

@@ -96,6 +96,7 @@ fn command_name(command: &Command) -> &'static str {
         Command::RaiseEpoch(_) => "raise_epoch",
         Command::FireTimers(_) => "fire_timers",
         Command::BackfillIndex(_) => "backfill_index",
+        Command::Recheck(_) => "recheck",
         Command::Sweep(_) => "sweep",
         Command::MarkStuck(_) => "mark_stuck",
         Command::ForceTerminate(_) => "force_terminate",
@@ -112,7 +113,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// Files are never edited, so each later addition has its own.
-const ENTRIES: [&str; 14] = [
+const ENTRIES: [&str; 15] = [
     "entries.txt",
     "entries-again.txt",
     "entries-feed.txt",
@@ -127,8 +128,9 @@ const ENTRIES: [&str; 14] = [
     "entries-maintenance.txt",
     "entries-stopped.txt",
     "entries-index.txt",
+    "entries-recheck.txt",
 ];
-const ROWS: [&str; 13] = [
+const ROWS: [&str; 14] = [
     "rows.txt",
     "rows-listed.txt",
     "rows-feed.txt",
@@ -142,6 +144,7 @@ const ROWS: [&str; 13] = [
     "rows-maintenance.txt",
     "rows-stopped.txt",
     "rows-index.txt",
+    "rows-recheck.txt",
 ];
 
 #[test]

@@ -221,6 +221,7 @@ impl World {
             actions,
             custom_status: self.text(),
             replaces_finished: count == 3,
+            quirks: Some(WorkerQuirks { may_stop_silently: true, ..WorkerQuirks::default() }),
             ..CompleteOrchestrationTurn::default()
         }))
     }

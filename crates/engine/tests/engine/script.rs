@@ -250,6 +250,7 @@ impl Script {
             "feed" | "told" | "resend" | "tell-lease" => feed::command(words),
             "hold" => hold(words),
             "advance" => Command::AdvanceEntity(AdvanceEntity { entity: instance }),
+            "recheck" => Command::Recheck(Recheck { begins: words.at(1) == "all" }),
             "fire" => Command::FireTimers(FireTimers {}),
             "sweep" => Command::Sweep(Sweep { instance }),
             _ => self.of_schedules(words),
@@ -304,6 +305,11 @@ impl Script {
                 .get("patch")
                 .map(|patch| Box::new(engine::event::CodeVersion { patches: vec![patch], name: None })),
             check: words::replay_check(words),
+            quirks: words.get("quirk").map(|quirk| WorkerQuirks {
+                keeps_status: quirk == "keeps-status",
+                repeats_signals: quirk == "repeats-signals",
+                may_stop_silently: quirk == "silent",
+            }),
         })
     }
 

@@ -88,6 +88,7 @@ pub(crate) fn replay_check(words: &Words) -> Option<Box<command::ReplayCheck>> {
         failure: words.get("reported").unwrap_or_default(),
         reported: words.get("reported"),
         end: words.get("end").map(|id| id.parse().unwrap()),
+        has_unique_ids: words.get("ids").is_some(),
     }))
 }
 
@@ -101,7 +102,13 @@ fn complete(status: i32, words: &Words) -> ActionKind {
         orchestration_status: status,
         result: words.get("result"),
         new_version: words.get("version"),
-        carryover_events: words.get("carry").into_iter().map(raised).collect(),
+        carryover_events: words
+            .get("carry")
+            .iter()
+            .flat_map(|names| names.split(','))
+            .map(str::to_owned)
+            .map(raised)
+            .collect(),
         failure_details: words.get("because").map(|text| failure(&text)),
         ..Default::default()
     })

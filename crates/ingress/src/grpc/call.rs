@@ -177,6 +177,11 @@ impl Call {
         self.agent().is_some_and(|agent| agent.contains("grpc-python"))
     }
 
+    /// Whether the storage provider for Durable Functions is calling.
+    pub(super) fn is_functions_provider(&self) -> bool {
+        self.text("outlast-history") == Some("native")
+    }
+
     /// Whether histories must be adapted to the .NET SDK. Other users of its two gRPC libraries can opt out.
     pub(super) fn needs_dotnet_history(&self) -> Result<bool, Status> {
         let agent = self.agent().unwrap_or_default();

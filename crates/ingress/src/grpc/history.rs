@@ -42,7 +42,7 @@ pub(super) async fn stream(call: Call, request: proto::StreamInstanceHistoryRequ
         hub: call.hub().await?,
         execution: request.execution_id.filter(|execution| !execution.is_empty()),
         for_worker: request.for_work_item_processing,
-        translate: if for_dotnet_worker { dotnet::chunk } else { std::convert::identity },
+        translate: if for_dotnet_worker { dotnet::chunk } else { |chunk, _| chunk },
         instance,
         call,
     };
@@ -68,8 +68,8 @@ struct Reader {
     /// The execution to read; `None` for the current one.
     execution: Option<String>,
     for_worker: bool,
-    /// Rewrites a chunk into the dialect of the caller.
-    translate: fn(Bytes) -> Bytes,
+    /// Rewrites a chunk into the dialect of the caller, given the cluster version.
+    translate: fn(Bytes, u32) -> Bytes,
 }
 
 impl Reader {
@@ -100,7 +100,7 @@ impl Reader {
     fn framed(&self, chunks: Vec<Bytes>) -> Bytes {
         let mut framed = Vec::new();
         for chunk in chunks {
-            let chunk = (self.translate)(chunk);
+            let chunk = (self.translate)(chunk, self.hub.cluster_version());
             unary::put_prefix(chunk.len(), &mut framed);
             framed.put_slice(&chunk);
         }

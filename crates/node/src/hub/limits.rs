@@ -47,6 +47,11 @@ impl Addition {
 }
 
 impl Hub {
+    /// The cluster version that this node knows to be agreed.
+    pub fn cluster_version(&self) -> u32 {
+        self.gateway.agreed().cluster_version()
+    }
+
     /// Whether non-determinism holds an instance instead of failing it.
     pub fn holds_instances(&self) -> bool {
         self.limits.lock().unwrap_or_else(PoisonError::into_inner).holds

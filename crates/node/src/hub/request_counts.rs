@@ -51,6 +51,7 @@ impl Counted {
             | Command::FireTimers(_)
             | Command::Sweep(_)
             | Command::BackfillIndex(_)
+            | Command::Recheck(_)
             | Command::MarkStuck(_)
             | Command::ForceTerminate(_)
             | Command::ResendEvents(_)

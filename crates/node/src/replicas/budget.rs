@@ -152,6 +152,7 @@ pub(crate) fn brings_work(command: &Command) -> bool {
         | Command::FireTimers(_)
         | Command::Sweep(_)
         | Command::BackfillIndex(_)
+        | Command::Recheck(_)
         | Command::MarkStuck(_)
         | Command::ForceTerminate(_)
         | Command::ConfigureFeed(_)

@@ -35,9 +35,7 @@ impl Server {
         instance.past.append(&mut new);
         let answer = self.registry.turn(request, String::new());
         let Some(instance) = self.instances.get_mut(id) else { return };
-        if answer.custom_status.is_some() {
-            instance.custom_status = answer.custom_status;
-        }
+        instance.custom_status = answer.custom_status;
         let execution = instance.execution.clone();
         for action in answer.actions {
             if let Some(what) = action.orchestrator_action_type {

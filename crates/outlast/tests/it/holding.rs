@@ -31,6 +31,8 @@ fn a_bad_release_is_reported_across_a_restart_and_undone_by_rolling_back() {
     release(&server, "first").succeeded();
     let mut bad = release(&server, "bad");
     server.poll_json(&words("hub show default"), |hub| hub["held"] == 4);
+    // The SDK hides this mismatch, and the turn consumes the approval.
+    server.poll_json(&words("instance history returns"), |it| it.to_string().contains("approval"));
     bad.kill();
     server.kill_and_restart();
 
@@ -49,7 +51,7 @@ fn a_bad_release_is_reported_across_a_restart_and_undone_by_rolling_back() {
     until_it_is(|| server.get("/ui/instance?hub=default&id=throws"), |it| it.contains("&lt;missing&gt;"));
     server.run_json(&words("instance terminate cancelled --yes"));
     server.run_json(&words("instance purge cancelled --yes"));
-    for (status, count) in [("held", 3), ("running", 3), ("stuck", 0)] {
+    for (status, count) in [("held", 3), ("running", 4), ("stuck", 0)] {
         let list = server.run_json(&["instance", "list", "--status", status]);
         assert_eq!(list["instances"].as_array().map(Vec::len), Some(count), "{status}");
     }

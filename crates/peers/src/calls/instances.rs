@@ -130,6 +130,7 @@ pub(super) struct WireFinished {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+#[expect(clippy::struct_excessive_bools, reason = "the wire's fields")]
 pub(super) struct WireCounts {
     #[prost(btree_map = "int32, uint64", tag = "1")]
     by_status: BTreeMap<i32, u64>,
@@ -141,6 +142,8 @@ pub(super) struct WireCounts {
     stuck_entities: u64,
     #[prost(uint64, tag = "5")]
     held: u64,
+    #[prost(bool, tag = "6")]
+    has_unconfirmed: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -336,6 +339,7 @@ impl From<&Counts> for WireCounts {
             held: counts.held,
             stuck_entities: counts.stuck_entities,
             has_locks: counts.has_locks,
+            has_unconfirmed: counts.has_unconfirmed,
         }
     }
 }
@@ -349,6 +353,7 @@ impl WireCounts {
             held: self.held,
             stuck_entities: self.stuck_entities,
             has_locks: self.has_locks,
+            has_unconfirmed: self.has_unconfirmed,
         })
     }
 }

@@ -67,11 +67,13 @@ pub(super) fn perform_all(
         Outcome::Waits => Listener::Execution,
         Outcome::ContinuesAsNew(_) | Outcome::Ends(..) => Listener::Nobody,
     };
-    let actions: Vec<&Action> = if matches!(outcome, Outcome::Ends(Ending::Failed, _)) {
-        beside_failure(state, instance, actions)?
-    } else {
-        actions.iter().collect()
-    };
+    let mut actions: Vec<&Action> = actions.iter().collect();
+    if state.cluster_version >= command::QUIRKS_SINCE && turn.quirks.is_some_and(|it| it.repeats_signals) {
+        asking::drop_recorded_signals(state, instance, &mut actions)?;
+    }
+    if matches!(outcome, Outcome::Ends(Ending::Failed, _)) {
+        actions = beside_failure(state, instance, actions)?;
+    }
     let mut claimed = redelivery::claim(state, instance, &actions)?;
     for action in actions {
         let Some(kind) = &action.kind else { continue };
@@ -93,9 +95,12 @@ enum Confirmed {
 
 /// The actions to execute from a list that ends in a failure. Code that throws during replay has not read the whole
 /// history, so its worker resends every action whose confirmation it has not seen.
-fn beside_failure<'a>(state: &State, instance: &Instance, actions: &'a [Action]) -> Loaded<Vec<&'a Action>> {
-    let is_end = |action: &Action| matches!(action.kind, Some(ActionKind::CompleteOrchestration(_)));
-    let mut beside: Vec<&Action> = actions.iter().filter(|action| !is_end(action)).collect();
+fn beside_failure<'a>(
+    state: &State,
+    instance: &Instance,
+    mut beside: Vec<&'a Action>,
+) -> Loaded<Vec<&'a Action>> {
+    beside.retain(|action| !matches!(action.kind, Some(ActionKind::CompleteOrchestration(_))));
     // If the history is too long for one entry to read, execute nothing rather than risk a duplicate.
     let is_long = instance.row.history.is_some_and(|history| history.bytes() > limits::REWIND_BYTES_MAX);
     if beside.is_empty() || is_long {

@@ -8,9 +8,10 @@ use crate::mutants;
 use crate::partition::apply::actions::{self, Outcome};
 use crate::partition::apply::lifecycle::{self, End};
 use crate::partition::apply::rewind::redelivery;
-use crate::partition::apply::{continue_as_new, hold, terminate};
-use crate::partition::command::{CompleteOrchestrationTurn, HOLDING_SINCE};
+use crate::partition::apply::{carried_events, continue_as_new, hold, terminate};
+use crate::partition::command::{CompleteOrchestrationTurn, HOLDING_SINCE, QUIRKS_SINCE};
 use crate::partition::effect::{Refusal, Reply};
+use crate::partition::recheck;
 use crate::partition::state::State;
 use crate::partition::state::history::Addition;
 use crate::partition::state::instances::{AnsweredTurn, Instance};
@@ -30,7 +31,8 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
     if !is_current(state, &instance, command) {
         return Ok(Reply::Refused(Refusal::StaleWorkItem));
     }
-    if let Some(mismatch) = hold::mismatch(state, &instance, command)? {
+    let mismatch = hold::mismatch(state, &instance, command)?;
+    if let Some(mismatch) = mismatch.or_else(|| hold::unprompted_end(&instance, command)) {
         return hold::apply(state, instance, command, mismatch);
     }
     let was_pending = instance.status().shown() == StatusName::Pending;
@@ -43,6 +45,7 @@ pub(super) fn apply(state: &mut State, command: &CompleteOrchestrationTurn) -> L
         state.changed(&instance);
     }
     let outcome = actions::perform_all(state, &mut instance, command, &mut addition)?;
+    recheck::after_turn(state, &mut instance, command, &addition)?;
     conclude(state, instance, addition, outcome)?;
     Ok(Reply::Done)
 }
@@ -91,10 +94,18 @@ fn consume(
     if command.trace.is_some() && command.trace.as_ref() != row.span.as_deref() {
         row.span = command.trace.clone().map(Box::new);
     }
-    if command.custom_status.is_some() {
+    if command.custom_status.is_some() || clears_status(state, instance, command) {
         state.set_value(instance, Value::CustomStatus, command.custom_status.clone())?;
     }
     Ok(addition)
+}
+
+/// Every SDK reports the status that its replay has reached. An imposed end may come without a replay.
+fn clears_status(state: &State, instance: &Instance, command: &CompleteOrchestrationTurn) -> bool {
+    state.cluster_version >= QUIRKS_SINCE
+        && instance.row.has_value(Value::CustomStatus)
+        && !command.quirks.is_some_and(|it| it.keeps_status)
+        && !command.actions.iter().any(hold::is_imposed_end)
 }
 
 fn conclude(state: &mut State, mut instance: Instance, addition: Addition, outcome: Outcome) -> Loaded<()> {
@@ -121,7 +132,10 @@ fn conclude(state: &mut State, mut instance: Instance, addition: Addition, outco
             state.append_history(&mut instance, addition)?;
             terminate::finish(state, &mut instance).map(|_| ())
         }
-        (Outcome::ContinuesAsNew(complete), None) => continue_as_new::apply(state, instance, *complete),
+        (Outcome::ContinuesAsNew(mut complete), None) => {
+            carried_events::sort(state, &instance, &addition, &mut complete.carryover_events)?;
+            continue_as_new::apply(state, instance, *complete)
+        }
         (Outcome::Ends(ending, complete), _) => {
             // Regardless of its own outcome, because the recursive termination was acknowledged.
             let recursive = terminating.unwrap_or(false);

@@ -3,13 +3,15 @@
 //! Only the reason is stored. The turn stays due, so every leader offers it again, and the first result that matches
 //! ends the hold.
 
+use std::collections::BTreeSet;
+
 use prost::Message as _;
 
 use crate::event::{Action, ActionKind, EventKind, HistoryEvent};
 use crate::limits::REWIND_BYTES_MAX;
 use crate::mutants;
 use crate::partition::apply::terminate;
-use crate::partition::command::CompleteOrchestrationTurn;
+use crate::partition::command::{CompleteOrchestrationTurn, QUIRKS_SINCE};
 use crate::partition::effect::{Effect, Reply};
 use crate::partition::state::State;
 use crate::partition::state::inbox::InboxItem;
@@ -30,7 +32,8 @@ pub(super) fn mismatch(
     let check = turn.check.as_deref();
     let (reported, end) = check.map_or((None, None), |it| (it.reported.as_deref(), it.end));
     let has_patches = instance.row.is_patched && !turn.actions.iter().any(is_imposed_end);
-    if reported.is_none() && end.is_none() && !has_patches {
+    let has_unique_ids = state.cluster_version >= QUIRKS_SINCE && check.is_some_and(|it| it.has_unique_ids);
+    if reported.is_none() && end.is_none() && !has_patches && !has_unique_ids {
         return Ok(None);
     }
     let is_long = instance.row.history.is_some_and(|it| it.bytes() > REWIND_BYTES_MAX);
@@ -49,11 +52,32 @@ pub(super) fn mismatch(
     {
         return Ok(Some(failure.to_owned()));
     }
+    if has_unique_ids && let Some(id) = repeated_step(events(), &turn.actions) {
+        return Ok(Some(format!("the code requested step {id} at another point than the history has it")));
+    }
     let unreached = end.and_then(|end| events().find(|event| is_step(event) && event.event_id >= end));
     Ok(unreached.map(|HistoryEvent { event_id, .. }| match failure {
         "" => format!("the code finished before step {event_id} of the history"),
         _ => format!("the code failed before step {event_id} of the history, with {failure}"),
     }))
+}
+
+/// The id of a recorded step that the code requests as a new one.
+fn repeated_step<'a>(history: impl Iterator<Item = &'a HistoryEvent>, actions: &[Action]) -> Option<i32> {
+    let recorded: BTreeSet<i32> = history.filter(|it| is_step(it)).map(|it| it.event_id).collect();
+    let steps = actions.iter().filter(|it| !matches!(it.kind, Some(ActionKind::CompleteOrchestration(_))));
+    steps.map(|it| it.id).find(|id| recorded.contains(id))
+}
+
+/// Why a recheck may not end the execution, if it tries to. Otherwise one bad release would end all waiting instances.
+pub(super) fn unprompted_end(instance: &Instance, turn: &CompleteOrchestrationTurn) -> Option<String> {
+    let is_end =
+        |it: &Action| matches!(it.kind, Some(ActionKind::CompleteOrchestration(_))) && !is_imposed_end(it);
+    let is_unprompted = instance.row.unconfirmed.is_some_and(|it| it.is_rechecking() && !it.may_end)
+        && turn.quirks.is_some_and(|it| it.may_stop_silently)
+        && turn.actions.iter().any(is_end);
+    is_unprompted
+        .then(|| "the code ends where earlier code waited; resume the instance to accept that".to_owned())
 }
 
 /// Discards the turn's result and records why.
@@ -88,7 +112,7 @@ pub(super) fn apply(
 }
 
 /// A termination, or a failure that the gateway or the SDK put in place of the code's result.
-fn is_imposed_end(action: &Action) -> bool {
+pub(super) fn is_imposed_end(action: &Action) -> bool {
     let Some(ActionKind::CompleteOrchestration(end)) = &action.kind else { return false };
     action.id < 0 || end.orchestration_status == StatusName::Terminated.wire()
 }

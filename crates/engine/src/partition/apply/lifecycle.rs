@@ -11,6 +11,7 @@ use crate::partition::apply::rewind::in_flight;
 use crate::partition::command::{ChildEnded, ForgetChild, MessageBody, Moment, Parent, RESET_SINCE};
 use crate::partition::effect::Effect;
 use crate::partition::feed::Lifecycle;
+use crate::partition::recheck;
 use crate::partition::state::State;
 use crate::partition::state::history::Addition;
 use crate::partition::state::inbox::Addressee;
@@ -125,6 +126,7 @@ pub(super) fn end(
         (false, _) => None,
     };
     instance.become_ended(ending, state.at);
+    recheck::remove(state, instance)?;
     if was_terminating {
         state.end_termination(instance)?;
     }

@@ -5,6 +5,7 @@
 
 mod acknowledge_messages;
 mod actions;
+mod carried_events;
 mod complete_activity;
 mod complete_orchestration_turn;
 mod complete_turns;
@@ -32,7 +33,7 @@ use crate::partition::command::{Command, RequestId};
 use crate::partition::effect::{Effect, Effects, Refusal, Reply};
 use crate::partition::state::payloads::Named;
 use crate::partition::state::{Outcome, State};
-use crate::partition::{collections, feed, import, schedules, singletons};
+use crate::partition::{collections, feed, import, recheck, schedules, singletons};
 use crate::rows::{Loaded, WorkingSet};
 use crate::time::Timestamp;
 
@@ -96,6 +97,7 @@ fn dispatch<'a>(state: &mut State, command: &'a Command) -> Loaded<()> {
         Command::FireTimers(_) => fire_timers::apply(state),
         Command::Sweep(c) => sweep::apply(state, c),
         Command::BackfillIndex(_) => state.backfill_index(),
+        Command::Recheck(c) => answer(state, |s| recheck::apply(s, *c)),
         Command::MarkStuck(c) => answer(state, |s| mark_stuck::apply(s, c)),
         Command::ForceTerminate(c) => answer(state, |s| terminate::apply_force(s, c)),
         Command::Transact(c) => client(state, call(&c.request), |s| collections::apply::transact(s, c)),

@@ -34,6 +34,10 @@ pub(super) fn apply_resume(state: &mut State, command: &Resume) -> Loaded<Reply>
         return Ok(Reply::Refused(Refusal::InstanceNotFound));
     };
     if instance.row.hold.is_some() {
+        if let Some(unconfirmed) = &mut instance.row.unconfirmed {
+            unconfirmed.may_end = true;
+            state.store(&mut instance)?;
+        }
         // A new offer has no backoff. The hold ends only when a turn succeeds.
         state.effect(Effect::WithdrawTurn { instance: instance.id.clone() });
         state.offer_turn(&instance);

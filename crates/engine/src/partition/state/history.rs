@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use prost::encoding::decode_varint;
 
-use crate::event::{EventKind, HistoryEvent, kind_in, visit_event};
+use crate::event::{EventKind, HistoryEvent, INPUT_OMITTED, kind_in, visit_event};
 use crate::limits;
 use crate::partition::state::instances::{Instance, InstanceRow};
 use crate::partition::state::payloads::{PayloadRow, put_in_place};
@@ -130,6 +130,11 @@ impl Addition {
 
     pub(crate) fn push_for(&mut self, audience: Audience, event: &HistoryEvent) {
         wire::put_nested(&mut self.0, audience.field(), |out| event.encode_raw(out));
+    }
+
+    /// The events added so far that workers see.
+    pub(crate) fn events(&self) -> impl Iterator<Item = HistoryEvent> {
+        wire::repeated(&self.0, Audience::All.field()).filter_map(|event| HistoryEvent::decode(event).ok())
     }
 
     /// Adds the event that `encode` writes.
@@ -297,7 +302,9 @@ fn without_input(event: &[u8]) -> Option<Vec<u8>> {
         Some(_) | None => return None,
     };
     input.take()?;
-    Some(event.encode_to_vec())
+    let mut shorter = event.encode_to_vec();
+    shorter.extend(INPUT_OMITTED);
+    Some(shorter)
 }
 
 /// A chunk with its payload references resolved. Other events are copied unchanged.

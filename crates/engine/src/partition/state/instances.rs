@@ -9,6 +9,7 @@ use crate::event::{OrchestrationTraceContext, TraceContext};
 use crate::id::{InstanceId, LogId, Text};
 use crate::partition::command::{CompleteOrchestrationTurn, Moment, Parent};
 use crate::partition::effect::Effect;
+use crate::partition::recheck::Unconfirmed;
 use crate::partition::state::history::HistoryHead;
 use crate::partition::state::index::Class;
 use crate::partition::state::queue::QueueHead;
@@ -110,6 +111,9 @@ pub(crate) struct InstanceRow {
     /// The last turn applied Dapr patches, which the next must apply too.
     #[prost(bool, tag = "61")]
     pub(crate) is_patched: bool,
+    /// Set if the last turn did nothing, and its SDK may have hidden a mismatch.
+    #[prost(message, optional, tag = "220")]
+    pub(crate) unconfirmed: Option<Unconfirmed>,
     #[prost(oneof = "Status", tags = "40, 41, 42, 43, 44, 45, 46, 47")]
     pub(crate) status: Option<Status>,
 }

@@ -37,6 +37,7 @@ pub(crate) const EARLIER_CHILD: u8 = 0x14;
 pub(crate) const LISTED: u8 = 0x18;
 pub(crate) const BY_STATE: u8 = 0x19;
 pub(crate) const BY_NAME: u8 = 0x1a;
+pub(crate) const UNCONFIRMED: u8 = 0x1c;
 pub(crate) const ENTITY: u8 = 0x20;
 pub(crate) const ENTITY_STATE: u8 = 0x21;
 pub(crate) const MAILBOX: u8 = 0x22;
@@ -170,6 +171,11 @@ pub(crate) fn finished(at: Timestamp, id: &InstanceId) -> Key {
 /// A status index entry. `list` is the number of a [`super::listed::Listed`].
 pub(crate) fn listed(list: u8, id: &InstanceId) -> Key {
     KeyBuilder::table(LISTED).byte(list).text(id.as_str()).key()
+}
+
+/// A place in the queue of [`crate::partition::recheck`].
+pub(crate) fn unconfirmed(place: u64) -> Key {
+    KeyBuilder::table(UNCONFIRMED).number(place).key()
 }
 
 pub(crate) fn entity(id: &EntityId) -> Key {

@@ -75,6 +75,9 @@ pub(crate) struct MetaRow {
     /// The creation indexes cover every id.
     #[prost(bool, tag = "70")]
     pub(crate) is_indexed: bool,
+    /// The last place in the queue of unconfirmed instances that the current pass rechecks.
+    #[prost(uint64, tag = "220")]
+    pub(crate) recheck_upto: u64,
 }
 
 /// Instance counts by displayed status.
@@ -115,7 +118,7 @@ impl CountsRow {
 
 impl MetaRow {
     /// Allocates an unused execution or incarnation number.
-    pub(super) fn take_number(&mut self) -> u64 {
+    pub(crate) fn take_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }

@@ -177,7 +177,9 @@ pub(super) fn check_turn(
         return Ok(None);
     }
     let mut answer = turn::check(answer, bytes).map_err(|unusable| give_up(hub, &token, &unusable))?;
-    turn::carry_over_own_events(&mut answer.actions, token.instance.as_str(), started_at.into());
+    if sender.resends_events(&answer) {
+        turn::carry_over_own_events(&mut answer.actions, token.instance.as_str(), started_at.into());
+    }
     let cluster_version = shared.node.gateway().agreed().cluster_version();
     if answer.version.is_some() && cluster_version < PATCHES_SINCE {
         return Err(give_up(
@@ -190,6 +192,7 @@ pub(super) fn check_turn(
         && answer.actions.iter().any(|it| matches!(it.kind, Some(ActionKind::CreateSubOrchestration(_))))
         && shared.node.id_reuse_policy(hub) == IdReusePolicy::ReplaceFinished;
     let check = replay_check::of(sender, &answer, || hub.holds_instances());
+    let quirks = sender.quirks(&answer, || hub.holds_instances());
     let command = Box::new(Command::CompleteOrchestrationTurn(CompleteOrchestrationTurn {
         instance: token.instance.as_str().to_owned(),
         execution: token.execution.clone(),
@@ -203,6 +206,7 @@ pub(super) fn check_turn(
         trace: answer.trace,
         replaces_finished,
         version: answer.version,
+        quirks,
         check: check.filter(|_| cluster_version >= HOLDING_SINCE),
         ..CompleteOrchestrationTurn::default()
     }));

@@ -7,7 +7,7 @@
 //! - `turn`, `message_limit`, `undeliverable`: validation and limits.
 //! - `token_recovery`, `invalid_utf8`: responses that cannot be decoded.
 //! - `unregistered`: tasks that a worker has not registered. `replay_check`: signs of incompatible code.
-//! - `tokenless` (Java, Go), `dapr`, `dotnet`, `older_form`: SDK compatibility.
+//! - `tokenless` (Java, Go), `dapr`, `dotnet`, `older_form`, `rewrite`: SDK compatibility.
 //!
 //! `dispatch` assigns the work, and the partition decides whether a response is still current.
 
@@ -25,6 +25,7 @@ pub(super) mod parts;
 mod replay_check;
 mod result_batches;
 pub(super) mod retention;
+mod rewrite;
 pub(super) mod standby;
 pub(super) mod stream;
 mod tally;

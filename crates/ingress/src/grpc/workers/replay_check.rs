@@ -2,11 +2,12 @@
 //!
 //! SDKs report a step that differs from the history. Most do not report code that throws before the end of the
 //! history, and Python's does not report code that continues as new there. The id of the final action reveals both.
+//! Java's ignores a mismatch inside `await`, and later requests a recorded step's id again.
 
 use std::sync::atomic::Ordering;
 
 use engine::event::{ActionKind, FailureDetails};
-use engine::partition::command::ReplayCheck;
+use engine::partition::command::{ReplayCheck, WorkerQuirks};
 use outlast_proto::durable_task::OrchestrationStatus;
 
 use super::tokenless::java;
@@ -44,7 +45,35 @@ impl Sender<'_> {
 
     /// A lower id marks a failure of the SDK or the gateway, not of the code.
     fn first_id(self) -> i32 {
-        i32::from(!matches!(self, Self::Unary(call) if java::speaks(call)))
+        i32::from(!self.is_java())
+    }
+
+    fn is_java(self) -> bool {
+        matches!(self, Self::Unary(call) if java::speaks(call))
+    }
+
+    /// Custom workers share its user agent, but not the trace context that it always returns.
+    fn is_python_sdk(self, answer: &TurnAnswer) -> bool {
+        matches!(self, Self::Unary(call) if call.is_python()) && (answer.trace.is_some() || self.is_dapr())
+    }
+
+    /// Whether the events that it sends to its own instance may be unread ones, as with .NET. Other SDKs carry those over.
+    pub(super) fn resends_events(self, answer: &TurnAnswer) -> bool {
+        let Self::Unary(call) = self else { return false };
+        let is_javascript = call.agent().is_some_and(|agent| agent.contains("grpc-node"));
+        !(self.is_java() || self.is_python_sdk(answer) || is_javascript || is_rust_sdk(&call.metadata))
+    }
+
+    /// What the partition must know about the SDK to apply a validated response. `holds` returns the hub's policy.
+    pub(super) fn quirks(self, answer: &TurnAnswer, holds: impl FnOnce() -> bool) -> Option<WorkerQuirks> {
+        let Self::Unary(call) = self else { return None };
+        let quirks = WorkerQuirks {
+            keeps_status: call.is_functions_provider(),
+            repeats_signals: answer.actions.iter().any(|it| it.scheduled_signal().is_some())
+                && matches!(call.needs_dotnet_history(), Ok(true)),
+            may_stop_silently: (self.is_java() || self.is_python_sdk(answer)) && holds(),
+        };
+        (quirks != WorkerQuirks::default()).then_some(quirks)
     }
 
     fn is_dapr(self) -> bool {
@@ -55,10 +84,10 @@ impl Sender<'_> {
     /// share the SDKs' user agents, but not their stack traces or the trace context that Python's always returns.
     fn numbers_end(self, answer: &TurnAnswer, failure: Option<&FailureDetails>) -> bool {
         let Self::Unary(call) = self else { return failure.is_some() };
-        if call.is_python() {
-            return answer.trace.is_some() || self.is_dapr();
+        if call.is_python() || self.is_java() {
+            return self.is_java() || self.is_python_sdk(answer);
         }
-        let is_sdk = |agent: &str| agent.contains("grpc-node") || agent.contains("grpc-java");
+        let is_sdk = |agent: &str| agent.contains("grpc-node");
         failure.is_some_and(|it| {
             is_rust_sdk(&call.metadata) || it.stack_trace.is_some() && call.agent().is_some_and(is_sdk)
         })
@@ -78,7 +107,11 @@ pub(super) fn of(
     let rejects_version = failure.is_some_and(|it| it.error_type.contains("Version"));
     let end = end_id(answer)
         .filter(|id| !rejects_version && sender.numbers_end(answer, failure) && *id >= sender.first_id());
-    let may_hold = (report.is_some() || end.is_some()) && (matches!(sender, Sender::Unproven(_)) || holds());
+    let has_unique_ids = sender.is_java()
+        && !rejects_version
+        && answer.actions.iter().any(|it| it.id >= 0 && !turn::is_terminated(it));
+    let may_hold = (report.is_some() || end.is_some() || has_unique_ids)
+        && (matches!(sender, Sender::Unproven(_)) || holds());
     // Any Dapr turn may lack a patch.
     if !may_hold && !sender.is_dapr() {
         return None;
@@ -90,6 +123,7 @@ pub(super) fn of(
         failure: failure.map(describe).unwrap_or_default(),
         reported: report.filter(|_| may_hold).map(|(_, text)| signature(text)),
         end: end.filter(|_| may_hold),
+        has_unique_ids: has_unique_ids && may_hold,
     }))
 }
 

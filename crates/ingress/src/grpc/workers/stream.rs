@@ -70,11 +70,12 @@ pub(super) async fn open(
         let keeps_short = call.metadata.get(Keep::SHORT_HEADER).is_some_and(|value| value == "v1");
         worker.past = if keeps_short { Past::KeptShort } else { Past::Kept };
     }
-    let read: fn(Bytes) -> Bytes = match (call.needs_dotnet_history()?, older_form::is_asked_for(&call)?) {
+    let read: fn(Bytes, u32) -> Bytes = match (call.needs_dotnet_history()?, older_form::is_asked_for(&call)?)
+    {
         // Never the older form: .NET would respond to it without the token.
         (true, _) => dotnet::work_item,
-        (false, true) => older_form::work_item,
-        (false, false) => std::convert::identity,
+        (false, true) => |item, _| older_form::work_item(item),
+        (false, false) => |item, _| item,
     };
     let hub = call.hub().await?;
     let tokenless = match dapr {
@@ -206,7 +207,7 @@ pub(in crate::grpc) struct WorkItems {
     tokenless: Option<Tokenless>,
     dapr: Option<DaprWorker>,
     /// Adapts an item to the worker's SDK.
-    read: fn(Bytes) -> Bytes,
+    read: fn(Bytes, u32) -> Bytes,
     idle_check: Interval,
     idle: Duration,
     /// Resolves when the node stops or stops serving, or the worker loses access.
@@ -242,7 +243,7 @@ impl WorkItems {
                 return Poll::Ready(Err((gone, StreamEnd::Dismissed)));
             };
             tally::count_delivery(&self.connection, &item);
-            let item = (self.read)(item);
+            let item = (self.read)(item, self.guest.hub.cluster_version());
             let item = match (&self.tokenless, self.dapr) {
                 (None, None) => Some(item),
                 (None, Some(dapr)) => dapr.adapt(&self.guest.hub, item),

@@ -16,6 +16,10 @@ func holding(s *server) {
 			return nil, errors.New("this release fails in replay")
 		case 3:
 			return "too early", nil
+		case 4:
+			return "renamed", ctx.CallActivity("plusTwo").Await(nil)
+		case 5:
+			return "replaced", ctx.CreateTimer(0).Await(nil)
 		}
 		var number int
 		err := ctx.CallActivity("plusOne", task.WithActivityInput(1)).Await(&number)

@@ -12,7 +12,7 @@ from durabletask.entities import EntityInstanceId
 from durabletask.worker import TaskHubGrpcWorker
 
 ADDRESS, RELEASE = sys.argv[1:]
-ORDERS = ["renames", "throws", "continues", "cancelled"]
+ORDERS = ["renames", "throws", "continues", "returns", "cancelled"]
 charges = []
 
 
@@ -29,6 +29,8 @@ def order(ctx, _):
     if change == "continues":
         return ctx.continue_as_new(None)
     yield ctx.call_activity("renamed" if change in ("renames", "cancelled") else "charge")
+    if change == "returns":
+        return "too early"
     entity = EntityInstanceId("account", ctx.instance_id)
     with (yield ctx.lock_entities([entity])):
         if change == "throws":
@@ -66,6 +68,6 @@ elif RELEASE == "bad":
         client.raise_orchestration_event(instance, "approval", data=7)
     signal.pause()
 else:
-    assert [ended(it).serialized_output for it in ORDERS[:3]] == ["7"] * 3
+    assert [ended(it).serialized_output for it in ORDERS[:4]] == ["7"] * 4
     assert not charges, charges
 os._exit(0)

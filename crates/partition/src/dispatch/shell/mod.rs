@@ -58,6 +58,7 @@ struct Shell {
     counts: Counts,
     /// Mirrors the matcher, so that completions need not lock it.
     has_timeouts: AtomicBool,
+    worker_changes: tokio::sync::watch::Sender<()>,
     inner: Mutex<Inner>,
 }
 
@@ -155,6 +156,7 @@ impl Dispatch {
             measure,
             counts: Counts::default(),
             has_timeouts: AtomicBool::new(options.activity_max.is_some()),
+            worker_changes: tokio::sync::watch::Sender::new(()),
             inner: Mutex::new(inner),
         }))
     }
@@ -297,7 +299,13 @@ impl Dispatch {
             inner.routes.insert(id, Arc::clone(&route));
         }
         self.unlock(inner);
+        self.0.worker_changes.send_replace(());
         WorkerStream { dispatch: self.clone(), id, route }
+    }
+
+    /// Notified whenever a worker connects or disconnects.
+    pub fn worker_changes(&self) -> tokio::sync::watch::Receiver<()> {
+        self.0.worker_changes.subscribe()
     }
 
     /// Frees the slot of a worker's response. The work is not redelivered until the partition reports the outcome or

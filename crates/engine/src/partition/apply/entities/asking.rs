@@ -108,6 +108,22 @@ fn lock_set(cluster_version: u32, request: &EntityLockRequested) -> Result<BTree
     Ok(entities)
 }
 
+/// Removes the scheduled signals that the history already has. It is read whatever its size, as a repeat would run twice.
+pub(in crate::partition::apply) fn drop_recorded_signals(
+    state: &State,
+    instance: &Instance,
+    actions: &mut Vec<&Action>,
+) -> Loaded<()> {
+    let mut recorded = BTreeSet::new();
+    for (_, event) in state.whole_history(instance)? {
+        if let Some(EventKind::EntityOperationSignaled(signal)) = event.kind {
+            recorded.insert(signal.request_id);
+        }
+    }
+    actions.retain(|it| it.scheduled_signal().is_none_or(|signal| !recorded.contains(&signal.request_id)));
+    Ok(())
+}
+
 /// Executes an entity action and returns its confirmation event.
 pub(in crate::partition::apply) fn perform(
     state: &mut State,

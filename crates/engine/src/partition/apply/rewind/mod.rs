@@ -27,6 +27,7 @@ use crate::partition::apply::{event, lifecycle};
 use crate::partition::command::Rewind;
 use crate::partition::effect::{Effect, Refusal, Reply};
 use crate::partition::feed::Lifecycle;
+use crate::partition::recheck;
 use crate::partition::state::State;
 use crate::partition::state::activities::Listener;
 use crate::partition::state::history::Addition;
@@ -103,6 +104,7 @@ fn begin_again(state: &mut State, instance: &mut Instance) -> Loaded<()> {
     state.leave_to_sweep(instance, sweep);
     let task = state.next_task();
     let execution = task.execution(&instance.row.execution);
+    recheck::remove(state, instance)?;
     state.begin_execution(instance, execution);
     state.begin_incarnation(instance);
     instance.become_rewound();

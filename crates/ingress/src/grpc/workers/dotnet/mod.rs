@@ -6,6 +6,12 @@
 //! Both packages read entity responses. Only one reads entity requests in a history, so both are given the
 //! events that they sent; replay compares only their ids. An execution may therefore use either form, and
 //! switch between them.
+//!
+//! Replay does compare the name of a scheduled signal, which holds its due time capped by a setting of the worker. The
+//! server cannot know that name, so it omits distant signals from the history. The worker then requests them in every
+//! turn, and the partition sends each once.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use engine::event::{
@@ -13,22 +19,24 @@ use engine::event::{
     EntityUnlockSent, EventKind, EventSent, HistoryEvent, SendEntityMessage, SendEvent, kind_in,
 };
 use engine::id::EntityId;
+use engine::partition::command::QUIRKS_SINCE;
 use engine::time::Timestamp;
 use prost::Message;
-use prost::encoding::{
-    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
-};
 use runtime::observe::rfc3339;
 use serde::Deserialize;
+
+use super::rewrite::{with_fields, with_past_events};
 
 /// Event names. A scheduled request appends its due time, which its data also contains.
 const REQUEST: &str = "op";
 const REQUEST_LATER: &str = "op@";
 const RELEASE: &str = "release";
 
-/// `WorkItem.orchestratorRequest`, and its `pastEvents`.
-const WORK_ITEM_TURN: u32 = 1;
-const TURN_PAST: u32 = 3;
+/// Well below the default cap of three days, which counts from the start of the turn.
+const DISTANT: Duration = Duration::from_secs(2 * 24 * 3_600);
+
+/// `HistoryEvent.entityOperationSignaled`.
+const SIGNALED: u32 = 23;
 /// `HistoryChunk.events`.
 const CHUNK_EVENTS: u32 = 1;
 /// `HistoryEvent`'s `entityOperationCalled`, `entityLockRequested` and `entityUnlockSent`.
@@ -112,14 +120,29 @@ fn request(data: Data, target_instance_id: Option<String>) -> Option<EntityMessa
 }
 
 /// Adapts an encoded `WorkItem` for .NET workers.
-pub(in crate::grpc) fn work_item(item: Bytes) -> Bytes {
-    let turn = |turn: &[u8]| with_fields(turn, TURN_PAST, as_sent);
-    with_fields(&item, WORK_ITEM_TURN, turn).map_or(item, Bytes::from)
+pub(in crate::grpc) fn work_item(item: Bytes, cluster_version: u32) -> Bytes {
+    with_past_events(&item, |event| adapt(event, cluster_version)).map_or(item, Bytes::from)
 }
 
 /// Adapts an encoded `HistoryChunk` for .NET workers.
-pub(in crate::grpc) fn chunk(chunk: Bytes) -> Bytes {
-    with_fields(&chunk, CHUNK_EVENTS, as_sent).map_or(chunk, Bytes::from)
+pub(in crate::grpc) fn chunk(chunk: Bytes, cluster_version: u32) -> Bytes {
+    with_fields(&chunk, CHUNK_EVENTS, |event| adapt(event, cluster_version)).map_or(chunk, Bytes::from)
+}
+
+fn adapt(event: &[u8], cluster_version: u32) -> Option<Vec<u8>> {
+    if cluster_version >= QUIRKS_SINCE && signal_delay(event).is_some_and(|delay| delay > DISTANT) {
+        return Some(Vec::new());
+    }
+    as_sent(event)
+}
+
+/// The time from a recorded signal to its due time.
+fn signal_delay(event: &[u8]) -> Option<Duration> {
+    kind_in(event).filter(|(kind, _)| *kind == SIGNALED)?;
+    let HistoryEvent { timestamp, kind, .. } = HistoryEvent::decode(event).ok()?;
+    let Some(EventKind::EntityOperationSignaled(signal)) = kind else { return None };
+    let due = signal.scheduled_time.filter(|_| !signal.request_id.is_empty())?;
+    Some(Timestamp::from(due).since(timestamp?.into()))
 }
 
 /// Converts an entity event back to the event that the worker sent. `None` if it needs no conversion.
@@ -138,33 +161,6 @@ fn as_sent(event: &[u8]) -> Option<Vec<u8>> {
     let sent = EventSent { instance_id: target.unwrap_or_default(), name: name.to_owned(), input: None };
     let kind = Some(EventKind::EventSent(sent));
     Some(HistoryEvent { event_id, timestamp, kind }.encode_to_vec())
-}
-
-/// Applies `change` to the fields with this number and copies the rest. `None` if nothing changed.
-fn with_fields(message: &[u8], number: u32, change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
-    let (mut out, mut copied, mut rest) = (Vec::new(), 0, message);
-    while !rest.is_empty() {
-        let begin = message.len() - rest.len();
-        let (found, wire_type) = decode_key(&mut rest).ok()?;
-        if found != number || wire_type != WireType::LengthDelimited {
-            skip_field(wire_type, found, &mut rest, DecodeContext::default()).ok()?;
-            continue;
-        }
-        let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
-        let (field, behind) = rest.split_at_checked(length)?;
-        rest = behind;
-        if let Some(changed) = change(field) {
-            out.extend_from_slice(&message[copied..begin]);
-            encode_key(number, wire_type, &mut out);
-            encode_varint(u64::try_from(changed.len()).ok()?, &mut out);
-            out.extend_from_slice(&changed);
-            copied = message.len() - rest.len();
-        }
-    }
-    (copied > 0).then(|| {
-        out.extend_from_slice(&message[copied..]);
-        out
-    })
 }
 
 #[cfg(test)]

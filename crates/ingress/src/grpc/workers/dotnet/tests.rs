@@ -103,9 +103,23 @@ fn worker_receives_its_original_events_and_everything_else_unchanged() {
         let request = Some(wire::work_item::Request::OrchestratorRequest(request));
         Bytes::from(wire::WorkItem { completion_token: "t".into(), request }.encode_to_vec())
     };
-    assert_eq!(work_item(item(past.clone())), item(expected.clone()));
+    assert_eq!(work_item(item(past.clone()), QUIRKS_SINCE), item(expected.clone()));
     let untouched = item(vec![on_the_wire(&granted)]);
-    assert_eq!(work_item(untouched.clone()).as_ptr(), untouched.as_ptr(), "not even copied");
+    assert_eq!(work_item(untouched.clone(), QUIRKS_SINCE).as_ptr(), untouched.as_ptr(), "not even copied");
     let chunk_of = |events| Bytes::from(wire::HistoryChunk { events }.encode_to_vec());
-    assert_eq!(chunk(chunk_of(past)), chunk_of(expected));
+    assert_eq!(chunk(chunk_of(past), QUIRKS_SINCE), chunk_of(expected));
+}
+
+#[test]
+fn distant_signals_are_omitted_once_the_partition_ignores_repeats() {
+    let signal = |days: i64| {
+        let scheduled_time = Some(Timestamp::new(days * 86_400, 0).into());
+        let signal =
+            EntityOperationSignaled { request_id: "id".into(), scheduled_time, ..Default::default() };
+        on_the_wire(&event(0, EventKind::EntityOperationSignaled(signal)))
+    };
+    let chunk_of = |events| Bytes::from(wire::HistoryChunk { events }.encode_to_vec());
+    let both = chunk_of(vec![signal(30), signal(1)]);
+    assert_eq!(chunk(both.clone(), QUIRKS_SINCE), chunk_of(vec![signal(1)]));
+    assert_eq!(chunk(both.clone(), QUIRKS_SINCE - 1), both);
 }

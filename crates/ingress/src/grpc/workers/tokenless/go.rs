@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::event::{Action, ActionKind};
 use engine::id::EntityId;
+use engine::partition::command::QUIRKS_SINCE;
 use node::Hub;
 use outlast_proto::durable_task as proto;
 use partition::dispatch::Task;
@@ -24,7 +25,7 @@ use proto::OrchestrationStatus;
 use proto::history_event::EventType;
 use proto::work_item::Request as Work;
 
-use super::is_token;
+use super::{go_steps, is_token};
 use crate::grpc::call::Call;
 use crate::grpc::peer::Peer;
 use crate::grpc::workers::wire::TurnAnswer;
@@ -70,12 +71,15 @@ impl Go {
 
     /// Embeds the token where the SDK echoes it. `None` for an entity batch, which the worker would never answer and
     /// which goes to another worker.
-    pub(in crate::grpc::workers) fn put_into(&self, item: Bytes) -> Option<Bytes> {
+    pub(in crate::grpc::workers) fn put_into(&self, mut item: Bytes) -> Option<Bytes> {
         let Some(token) = token_of(&item, self.hub.dispatch()) else { return Some(item) };
-        let text = self.hub.dispatch().sign(&token);
+        let mut text = self.hub.dispatch().sign(&token);
         let request = match token.task {
             Task::Turn { .. } => {
                 self.peer.latest.handed_out(token.instance.as_str(), &text);
+                if self.hub.holds_instances() && self.hub.cluster_version() >= QUIRKS_SINCE {
+                    item = go_steps::withhold(&item, &mut text).map_or(item, Bytes::from);
+                }
                 Work::OrchestratorRequest(proto::OrchestratorRequest {
                     new_events: vec![termination(text)],
                     ..proto::OrchestratorRequest::default()
@@ -121,12 +125,16 @@ pub(in crate::grpc::workers) fn find_in_turn(
     can_hold: bool,
 ) -> bool {
     let own = &answer.completion_token;
-    let is_echo = |text: &str| if own.is_empty() { is_token(hub, text) } else { text == own };
+    let is_echo =
+        |text: &str| if own.is_empty() { is_token(hub, token_in(text)) } else { token_in(text) == own };
     let echoes = answer.actions.iter().enumerate();
     let echoes = echoes.filter(|(_, action)| repeated(action).is_some_and(is_echo));
     // The synthetic event was last, so its action has the highest id.
     let echo = echoes.max_by_key(|(_, action)| action.id).map(|(at, _)| at);
     let echo = echo.map(|at| answer.actions.remove(at));
+    if let Some(echo) = &echo {
+        go_steps::compare(repeated(echo).unwrap_or_default(), echo.id, &mut answer.actions);
+    }
     if !answer.completion_token.is_empty() {
         return false;
     }
@@ -134,10 +142,14 @@ pub(in crate::grpc::workers) fn find_in_turn(
     let lacked = latest.filter(|_| {
         unregistered::orchestration(answer).is_some() || can_hold && replay_check::reported(answer).is_some()
     });
-    let echo = echo.as_ref().and_then(repeated).map(str::to_owned);
+    let echo = echo.as_ref().and_then(repeated).map(|text| token_in(text).to_owned());
     let is_inferred = echo.is_none() && lacked.is_some();
     answer.completion_token = echo.or(lacked).unwrap_or_default();
     is_inferred
+}
+
+fn token_in(echo: &str) -> &str {
+    echo.split_once(go_steps::SEPARATOR).map_or(echo, |(token, _)| token)
 }
 
 /// The echoed text, if the action results from a termination.

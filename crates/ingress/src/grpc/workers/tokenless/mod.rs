@@ -4,6 +4,7 @@
 //! token replaces it, so the response still identifies the exact delivery.
 
 pub(super) mod go;
+mod go_steps;
 pub(super) mod java;
 
 use std::sync::Arc;

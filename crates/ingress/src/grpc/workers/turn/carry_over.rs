@@ -1,7 +1,8 @@
 //! Keeps events in order across continue-as-new.
 //!
 //! The .NET SDK preserves unread events by sending them to its own instance. Sent events join the end of the inbox,
-//! behind those that arrived during the turn, whereas carried-over events go to its front.
+//! behind those that arrived during the turn, whereas carried-over events go to its front. Those that the SDK itself
+//! carries over arrived after the code had continued as new.
 
 use engine::event::{Action, ActionKind, CompleteOrchestration, EventKind, EventRaised, HistoryEvent};
 use engine::partition::command::Moment;
@@ -25,7 +26,8 @@ pub(in crate::grpc) fn carry_over_own_events(actions: &mut Vec<Action>, instance
         _ => true,
     });
     if let Some(continuation) = continuation(actions) {
-        continuation.carryover_events.append(&mut carried);
+        carried.append(&mut continuation.carryover_events);
+        continuation.carryover_events = carried;
     }
 }
 

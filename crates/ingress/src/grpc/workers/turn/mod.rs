@@ -68,7 +68,7 @@ pub(in crate::grpc) fn check(mut answer: TurnAnswer, bytes: usize) -> Result<Tur
     Ok(answer)
 }
 
-fn is_terminated(action: &Action) -> bool {
+pub(super) fn is_terminated(action: &Action) -> bool {
     let terminated = OrchestrationStatus::Terminated as i32;
     matches!(&action.kind, Some(ActionKind::CompleteOrchestration(it)) if it.orchestration_status == terminated)
 }

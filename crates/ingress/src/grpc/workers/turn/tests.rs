@@ -263,18 +263,22 @@ fn only_events_to_an_instance_that_continues_as_new_are_carried_over() {
         action(ActionKind::SendEvent(SendEvent { instance, name: name.into(), data: None }))
     };
     let now = engine::time::Timestamp::ZERO.into();
+    let raised = |name: &str| {
+        let kind = EventKind::EventRaised(engine::event::EventRaised { name: name.into(), input: None });
+        engine::event::HistoryEvent { event_id: -1, timestamp: Some(now), kind: Some(kind) }
+    };
     let converted = |status| {
-        let end = action(ActionKind::CompleteOrchestration(ended(status)));
+        let end = CompleteOrchestration { carryover_events: vec![raised("4")], ..ended(status) };
+        let end = action(ActionKind::CompleteOrchestration(end));
         let mut actions = vec![send("own", "1"), send("other", "2"), end, send("own", "3")];
         carry_over_own_events(&mut actions, "own", now);
         actions
     };
     assert_eq!(converted(OrchestrationStatus::Completed).len(), 4);
-    let raised = |name: &str| {
-        let kind = EventKind::EventRaised(engine::event::EventRaised { name: name.into(), input: None });
-        engine::event::HistoryEvent { event_id: -1, timestamp: Some(now), kind: Some(kind) }
-    };
     let status = OrchestrationStatus::ContinuedAsNew;
-    let end = CompleteOrchestration { carryover_events: vec![raised("1"), raised("3")], ..ended(status) };
+    let end = CompleteOrchestration {
+        carryover_events: vec![raised("1"), raised("3"), raised("4")],
+        ..ended(status)
+    };
     assert_eq!(converted(status), [send("other", "2"), action(ActionKind::CompleteOrchestration(end))]);
 }

@@ -273,5 +273,6 @@ impl Drop for WorkerStream {
     fn drop(&mut self) {
         self.dispatch.disconnect(self.id);
         self.route.close();
+        self.dispatch.0.worker_changes.send_replace(());
     }
 }
