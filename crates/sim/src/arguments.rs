@@ -6,7 +6,7 @@ use clap::Parser;
 use sim::mutants::{self, Mutant};
 use sim::{Shape, marks};
 
-/// A run of at least this many partition seeds must reach every partition coverage mark.
+/// A run that may take this many partition seeds must reach every partition coverage mark.
 const SEEDS_FULL: u64 = 1_000;
 /// The same for cluster, backup or recovery seeds and their marks.
 const CLUSTERS_FULL: u64 = 200;
@@ -92,7 +92,8 @@ impl Arguments {
         } else {
             (SEEDS_FULL, marks::PARTITIONS)
         };
-        if self.seed_count() >= full && self.voters.is_none() { marks } else { &[] }
+        let is_long = self.seed_count().max(self.cover_within) >= full;
+        if is_long && self.voters.is_none() { marks } else { &[] }
     }
 
     /// Whether to start `seed`, given the time since the first seed and the coverage so far.
@@ -169,6 +170,8 @@ mod tests {
         assert_eq!(arguments.must_reach(), marks::WHOLE);
         assert!(wants(199, true) && wants(299, false));
         assert!(!wants(200, true) && !wants(300, false));
+        assert_eq!(parse("--seeds 50 --cover-within 4000").unwrap().must_reach(), marks::PARTITIONS);
+        assert!(parse("--seeds 50").unwrap().must_reach().is_empty());
     }
 
     #[test]
