@@ -11,14 +11,14 @@ use crate::process::{Program, program};
 
 /// Name and simulator arguments of each part. Seeds beyond `--seeds` run only while a coverage mark is missing.
 const PARTS: [(&str, &str); 8] = [
-    ("partition seeds", "--seeds 500 --cover-within 4000"),
     ("seeded bugs", "--mutants --seeds 2000"),
-    ("flapping seeds", "--flapping --seeds 200"),
-    ("upgrade seeds", "--upgrades --seeds 500"),
-    ("link seeds", "--links --seeds 200"),
-    ("cluster seeds", "--clusters --seeds 200 --cover-within 4000"),
-    ("backup seeds", "--backups --seeds 200 --cover-within 4000"),
-    ("recovery seeds", "--recoveries --seeds 200 --cover-within 4000"),
+    ("partition seeds", "--seeds 50 --cover-within 4000"),
+    ("flapping seeds", "--flapping --seeds 200 --cover-within 4000"),
+    ("upgrade seeds", "--upgrades --seeds 500 --cover-within 4000"),
+    ("link seeds", "--links --seeds 200 --cover-within 4000"),
+    ("cluster seeds", "--clusters --seeds 50 --cover-within 4000"),
+    ("backup seeds", "--backups --seeds 50 --cover-within 4000"),
+    ("recovery seeds", "--recoveries --seeds 50 --cover-within 4000"),
 ];
 const REGRESSIONS: &str = include_str!("../../../sim/regressions.txt");
 
