@@ -96,14 +96,4 @@ super::codes! { BACKUP_CODES
         "Backups continue. Local users can read payloads and the variables of hosted services."
         "Run `chmod go= FOLDER` as the owner, or restrict the mount, for example with `dir_mode=0700` for SMB."
     }
-    Error BACKUP_UNENCRYPTED "OL-6260" "backup would not be encrypted" {
-        "`backup.encryption_key_file` is not set, and a backup was to start in a bucket. Or a cluster recovery cannot rule out that the dead nodes had a key."
-        "Nothing was changed. An unencrypted backup shows all payloads and the variables of hosted services to anyone who can read the store."
-        "Set `backup.encryption_key_file` on every node. To upload plaintext instead, pass `--allow-unencrypted` (`allow_unencrypted` in the API and the cluster file), or set `backup.allow_unencrypted`."
-    }
-    Error HUBS_LEFT_OUT "OL-6261" "cluster restore would leave out task hubs" {
-        "Backup was not enabled for the named task hubs, or no intact catalog snapshot lists them."
-        "Nothing was changed."
-        "If a data directory survives, use `outlast cluster recover` instead. Otherwise name each of these hubs with `--skip`."
-    }
 }

@@ -86,4 +86,14 @@ super::codes! { LINK_CODES
         "Nothing was changed, and an approval is still valid."
         "Preview the same restore again, and confirm it within a minute. For more time, first run `outlast hub freeze`."
     }
+    Error BACKUP_UNENCRYPTED "OL-6260" "backup would not be encrypted" {
+        "`backup.encryption_key_file` is not set, and a backup was to start in a bucket. Or a cluster recovery cannot rule out that the dead nodes had a key."
+        "Nothing was changed. An unencrypted backup shows all payloads and the variables of hosted services to anyone who can read the store."
+        "Set `backup.encryption_key_file` on every node. To upload plaintext instead, pass `--allow-unencrypted` (`allow_unencrypted` in the API and the cluster file), or set `backup.allow_unencrypted`."
+    }
+    Error HUBS_LEFT_OUT "OL-6261" "cluster restore would leave out task hubs" {
+        "Backup was not enabled for the named task hubs, or no intact catalog snapshot lists them."
+        "Nothing was changed."
+        "If a data directory survives, use `outlast cluster recover` instead. Otherwise name each of these hubs with `--skip`."
+    }
 }
