@@ -20,7 +20,7 @@ const BASIC: &[&str] = &["released::", "stateful::clustered::", "backup::damage:
 /// Modules that another section or task runs.
 pub(super) const ELSEWHERE: [&str; 2] = ["namespaces", "upgrade"];
 /// The tests mostly wait, so more of them run than a small machine has cores.
-const THREADS: &str = "--test-threads=6";
+const THREADS: &str = "--test-threads=5";
 
 /// A variable, and the function that installs or finds its tool.
 pub(super) type Provider = (&'static str, fn() -> Result<PathBuf>);

@@ -28,9 +28,7 @@ const LIMIT: Duration = Duration::from_secs(85 * 60);
 pub(super) enum Lane {
     /// Installations and linters. They need no build, so they run beside it.
     Sources,
-    /// The black-box tests, which take longest.
-    Blackbox,
-    /// The other tests that start servers.
+    /// The tests that start servers. Two such lanes would make them miss deadlines on two cores.
     Servers,
     /// Whatever compiles after the first build. Cargo locks the target directory, so two such lanes would gain nothing.
     /// Unit tests have deadlines, so each section lowers the priority of the compiler alone.
@@ -39,11 +37,11 @@ pub(super) enum Lane {
 }
 
 impl Lane {
-    pub(super) const AFTER_BUILD: [Self; 4] = [Self::Blackbox, Self::Servers, Self::Cargo, Self::Simulation];
+    pub(super) const AFTER_BUILD: [Self; 3] = [Self::Servers, Self::Cargo, Self::Simulation];
 
     fn has_deadlines(self) -> bool {
         match self {
-            Self::Blackbox | Self::Servers | Self::Cargo => true,
+            Self::Servers | Self::Cargo => true,
             Self::Sources | Self::Simulation => false,
         }
     }

@@ -70,7 +70,7 @@ pub(super) const BASIC: &[Section] = &[
         "binary",
         "released formats, a cluster, backup and restore",
         &[],
-        Blackbox,
+        Servers,
         Run::Whole(blackbox::basic),
     ),
 ];
@@ -84,11 +84,19 @@ pub(super) const EXTENDED: &[Section] = &[
     lint("javascript", "eslint and tsc", &[Python], javascript::lint),
     lint("alerts", "the Prometheus alert rules", &[Promtool], alerts::run),
     lint("deploy", "the Helm chart and the dashboards", &[Helm, Promtool], deploy::run),
+    // First, while the unit tests still compile at low priority: these tests need the most CPU time per second.
+    test(
+        "namespaces",
+        "nodes with their own networks and clocks",
+        &[Python, Namespaces, Faketime, Strace],
+        Servers,
+        Run::Whole(namespaces::run),
+    ),
     test(
         "blackbox",
         "published SDKs, the browser, object stores and the other black-box tests",
         &[Python, Java, Go, Chromium, Helm, Faketime],
-        Blackbox,
+        Servers,
         Run::ByArea(blackbox::rest),
     ),
     test("demo", "the demo with nine nodes and with one", &[], Servers, Run::Whole(demo)),
@@ -100,13 +108,6 @@ pub(super) const EXTENDED: &[Section] = &[
         Run::Whole(dotnet::run),
     ),
     test("counts", "benchmarks that count commits and bytes", &[], Servers, Run::Whole(counts)),
-    test(
-        "namespaces",
-        "nodes with their own networks and clocks",
-        &[Python, Namespaces, Faketime, Strace],
-        Servers,
-        Run::Whole(namespaces::run),
-    ),
     test("doc", "the examples in Rust documentation", &[], Cargo, Run::Whole(doc)),
     Section { lane: Cargo, ..lint("clippy", "Clippy, with warnings denied", &[Clippy], clippy) },
     test(
