@@ -40,12 +40,13 @@ fn every_scenario_runs_on_the_older_form_of_batches_too() {
 }
 
 #[test]
-fn entity_start_replaces_a_finished_instance_only_if_configured_and_a_drop_is_logged() {
-    const IN_ORDER: (&str, &str) = ("OUTLAST_HUBS__PARTITIONS", "1");
-    let replacing: Settings = &[IN_ORDER, ("OUTLAST_HUBS__ID_REUSE_POLICY", "replace_finished")];
-    for (settings, outputs) in [(replacing, "outputs [1, 3]"), (&[IN_ORDER], "outputs [1, 1]")] {
+fn entity_start_replaces_a_finished_instance_unless_the_hub_rejects_it_and_a_drop_is_logged() {
+    const IN_ORDER: Settings = &[("OUTLAST_HUBS__PARTITIONS", "1")];
+    for (policy, outputs) in [("reject", "outputs [1, 1]"), ("inherit", "outputs [1, 3]")] {
         let scratch = Scratch::new();
-        let mut server = Server::start_with(&scratch.join("data"), settings);
+        let mut server = Server::start_with(&scratch.join("data"), IN_ORDER);
+        server.run_json(&["hub", "create", "default", "--partitions", "1"]);
+        server.run_json(&["hub", "limit", "default", "--id-reuse-policy", policy]);
         let output = Program::start(python("entities.py").args(["jobs", &server.grpc()])).succeeded();
         assert!(output.contains(outputs), "{output}");
         server.says("OL-3018");

@@ -32,7 +32,7 @@ fn a_new_leader_continues_the_archive_and_a_restored_hub_survives_its_founder() 
 
     drop(cluster);
     let alone = Server::start_with(&store.join("alone"), FREQUENT);
-    run(&alone, &format!("cluster restore --from {url} --yes"));
+    run(&alone, &format!("cluster restore --from {url} --skip attic --yes"));
     run(&alone, "hub thaw default --yes");
     assert_eq!(Orders::finish(&alone, "default", acknowledged), finished);
 }
