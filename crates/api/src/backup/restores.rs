@@ -171,6 +171,9 @@ pub struct WorkSample {
 pub struct StartRestores {
     /// ID of the finished planning task, which the same caller started on the same node.
     pub plan: String,
+    /// Replace a hub even if it has changed since the plan was made. The preview does not show those writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub discard_later_writes: Option<bool>,
 }
 
 /// Restores, oldest first.

@@ -223,7 +223,8 @@ impl Run<'_> {
             rehearsal: false,
         };
         let plan = cluster.task(api::plan_restore(&request)).await?.id;
-        for started in cluster.send(api::start_restores(&api::StartRestores { plan })).await?.restores {
+        let start = api::StartRestores { plan, discard_later_writes: None };
+        for started in cluster.send(api::start_restores(&start)).await?.restores {
             let ended =
                 cluster.until(api::show_restore(started.id), |it| it.state != RestoreState::Staging).await?;
             if ended.state != RestoreState::Done {

@@ -156,7 +156,7 @@ fn repeated(title: &str, work: &RepeatedWork) -> Markup {
 }
 
 pub(crate) async fn start(ctx: &Context<'_>) -> Result<Reply> {
-    let plan = api::StartRestores { plan: ctx.params.required("id")?.to_owned() };
+    let plan = api::StartRestores { plan: ctx.params.required("id")?.to_owned(), discard_later_writes: None };
     match ctx.api.call(api::start_restores(&plan)).await {
         Ok(started) => Ok(Reply::Redirect(match &started.restores[..] {
             [restore] => ctx.url("restore", &[("id", &restore.id.to_string())]),

@@ -140,7 +140,10 @@ async fn start(
     let (service, caller) = (app.backup()?, app.caller()?);
     let (_, output) = service.tasks().poll(&request.plan, caller.name()).await?;
     let jobs = match output.as_ref().and_then(|it| it.prepared.as_ref()) {
-        Some(Prepared::Hubs(plans)) => Box::pin(service.begin_restores(plans, caller.name())).await?,
+        Some(Prepared::Hubs(plans)) => {
+            let discard_later_writes = request.discard_later_writes == Some(true);
+            Box::pin(service.begin_restores(plans, discard_later_writes, caller.name())).await?
+        }
         Some(Prepared::Cluster(plan)) => {
             if !plan.snapshot.credentials.is_empty() {
                 app.allow(Action::Secure, Resource::Node)?;

@@ -145,9 +145,11 @@ fn a_restore_whose_hub_changed_while_it_waited_for_approval_needs_a_new_preview(
     call(&server, Some(bob.as_str()), "POST /api/v1/approvals/1", None);
     assert_eq!(begin(&first)["code"], "OL-6240");
 
-    // The approval covers the new plan, which a busy hub does not hold up.
-    let second = preview();
+    // The approval covers a new plan. However soon that is confirmed, it discards only what it has shown.
+    let mut second = preview();
     start("order-3");
+    assert_eq!(begin(&second)["code"], "OL-6240");
+    second["discard_later_writes"] = json!(true);
     let begun = begin(&second);
     assert_eq!(begun["restores"][0]["hub"], "orders", "{begun}");
 }

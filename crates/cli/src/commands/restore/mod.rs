@@ -160,18 +160,20 @@ impl Review {
         if let Some(decision) = decision {
             client.send(decision).await?;
         }
-        let started =
-            client.send(api::start_restores(&api::StartRestores { plan: task })).await.map_err(|failed| {
-                if plan.cluster.is_some() {
-                    failed.after_change(
-                        "some restores may have started; repeating the command continues them".to_owned(),
-                    )
-                } else if failed.is(&codes::OUTCOME_UNKNOWN) {
-                    failed.next("check `outlast backup restores` before you retry")
-                } else {
-                    failed
-                }
-            })?;
+        // With `--yes`, nobody has decided by the preview.
+        let is_unread = self.consent.is_given() && plan.hubs.iter().any(|it| it.replaces);
+        let start = api::StartRestores { plan: task, discard_later_writes: is_unread.then_some(true) };
+        let started = client.send(api::start_restores(&start)).await.map_err(|failed| {
+            if plan.cluster.is_some() {
+                failed.after_change(
+                    "some restores may have started; repeating the command continues them".to_owned(),
+                )
+            } else if failed.is(&codes::OUTCOME_UNKNOWN) {
+                failed.next("check `outlast backup restores` before you retry")
+            } else {
+                failed
+            }
+        })?;
         jobs::finish(&client, &started.restores, plan, global).await
     }
 }

@@ -113,7 +113,6 @@ impl BackupService {
                     );
                 }
             }
-            self.finish_review(&mut plans, &by).await?;
             Ok(output(shown, Prepared::Hubs(plans)))
         })
     }
@@ -197,6 +196,7 @@ impl BackupService {
     pub fn begin_restores<'a>(
         &'a self,
         plans: &'a [RestorePlan],
+        discard_later_writes: bool,
         by: &'a str,
     ) -> BoxFuture<'a, Result<Vec<RestoreJob>, OperationError>> {
         Box::pin(async move {
@@ -208,7 +208,7 @@ impl BackupService {
                     unapproved.push(plan);
                     continue;
                 }
-                if let Some(baseline) = &plan.baseline {
+                if let Some(baseline) = plan.baseline.as_ref().filter(|_| !discard_later_writes) {
                     let checked = baseline.check(&self.node, &plan.job.hub.name).await;
                     checked.map_err(|error| after_starting(&jobs, error))?;
                 }
@@ -239,17 +239,6 @@ impl BackupService {
         let (_, on, detail) = plan.job.audit_text();
         let covers = |it: &Approval| it.on == on && it.detail == detail && !it.approved_by.is_empty();
         Ok(!self.replacement_approvals(by).await?.iter().any(covers))
-    }
-
-    /// A plan that must wait for approval gets no grace. The approval outlasts a refusal, so the next plan does.
-    async fn finish_review(&self, plans: &mut [RestorePlan], by: &str) -> Result<(), OperationError> {
-        for plan in plans {
-            let must_wait = self.lacks_approval(plan, by).await?;
-            if let Some(baseline) = plan.baseline.as_mut().filter(|_| !must_wait) {
-                baseline.begin_grace(&self.node);
-            }
-        }
-        Ok(())
     }
 
     async fn replacement_approvals(&self, by: &str) -> Result<Vec<Approval>, HubError> {

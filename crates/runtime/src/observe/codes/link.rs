@@ -84,7 +84,7 @@ super::codes! { LINK_CODES
     Error RESTORE_PLAN_OUTDATED "OL-6240" "restore needs a new preview" {
         "The task hub changed while a restore that replaces it waited for approval or confirmation, so the restore may lose more than its preview shows."
         "Nothing was changed, and an approval is still valid."
-        "Preview the same restore again, and confirm it within a minute. For more time, first run `outlast hub freeze`."
+        "Stop its writes with `outlast hub freeze`, then preview the same restore again. To discard them unseen, pass `--yes`."
     }
     Error BACKUP_UNENCRYPTED "OL-6260" "backup would not be encrypted" {
         "`backup.encryption_key_file` is not set, and a backup was to start in a bucket. Or a cluster recovery cannot rule out that the dead nodes had a key."
