@@ -26,6 +26,8 @@ pub struct RewindQuery {
     pub to: Option<u64>,
     /// With `to`: refuse unless the instance still has this execution ID, normally that of the preview.
     pub execution: Option<String>,
+    /// Refuse unless the plan is still the one with this `digest`, normally that of the preview.
+    pub digest: Option<String>,
     /// Continue the critical section in which the instance failed, although its entities may have changed since.
     pub relock: Option<bool>,
     /// With `to`: reset even if external events of sub-orchestrations cannot be delivered again.
@@ -41,6 +43,9 @@ pub struct RewindQuery {
 pub struct RewindPlan {
     /// The execution that the event numbers refer to. The rewind replaces it.
     pub execution: String,
+    /// Changes with the execution, the steps and the warnings.
+    #[serde(default)]
+    pub digest: String,
     /// Up to 500 affected steps and external events, in history order.
     pub steps: Vec<RewindStep>,
     /// Consequences to read before confirming.

@@ -230,6 +230,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::REWIND_REPEATS_WORK, StatusCode::CONFLICT),
     (&codes::FIRST_INPUT_GONE, StatusCode::CONFLICT),
     (&codes::CHANGED_SINCE_PREVIEW, StatusCode::CONFLICT),
+    (&codes::PREVIEW_OUTDATED, StatusCode::CONFLICT),
     (&codes::RESTORE_PLAN_OUTDATED, StatusCode::CONFLICT),
     (&codes::UNAVAILABLE, StatusCode::SERVICE_UNAVAILABLE),
     (&codes::OUTCOME_UNKNOWN, StatusCode::GATEWAY_TIMEOUT),

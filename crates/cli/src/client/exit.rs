@@ -14,6 +14,7 @@ pub(super) fn exit_of(status: StatusCode, code: &str) -> Exit {
         codes::BACKUP_UNENCRYPTED.id,
         codes::REWIND_REPEATS_WORK.id,
         codes::FIRST_INPUT_GONE.id,
+        codes::PREVIEW_OUTDATED.id,
         codes::RESTORE_PLAN_OUTDATED.id,
         codes::FAULT_UNSAFE.id,
         codes::DRILL_REFUSED.id,

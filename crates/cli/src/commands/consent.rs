@@ -23,13 +23,18 @@ impl Consent {
         self.yes
     }
 
+    /// Whether [`Self::check`] waits for a person's answer.
+    pub(crate) fn asks(self) -> bool {
+        !self.yes && std::io::stdin().is_terminal()
+    }
+
     /// For disruptive commands that lose no data: a script needs no `--yes`.
     pub(crate) fn check_at_terminal(self, what: &str) -> Result<(), Failed> {
         if std::io::stdin().is_terminal() { self.check(what) } else { Ok(()) }
     }
 
     pub(crate) fn check(self, what: &str) -> Result<(), Failed> {
-        if self.yes || (std::io::stdin().is_terminal() && asked(what)) {
+        if self.yes || (self.asks() && asked(what)) {
             return Ok(());
         }
         Err(Failed::new(

@@ -118,7 +118,11 @@ pub(crate) async fn submit(ctx: &Context<'_>) -> Result<Reply> {
     let action = requested(ctx)?;
     let outcome = match execute(ctx, action, &ctx.params).await {
         Ok(outcome) => outcome,
-        Err(problem) => return form(ctx, Some(&problem), &Markup::default()).map(Reply::Page),
+        Err(problem) => {
+            // The next attempt at a reset is bound to a current preview.
+            let preview = if ctx.params.has("digest") { rewind::preview(ctx).await.ok() } else { None };
+            return form(ctx, Some(&problem), &preview.unwrap_or_default()).map(Reply::Page);
+        }
     };
     let id = outcome.id.as_deref().unwrap_or(ctx.params.get("id"));
     let done = if outcome.changed == Some(false) { "unchanged" } else { action.verb };

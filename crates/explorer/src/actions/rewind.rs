@@ -20,6 +20,7 @@ pub(super) fn request(hub: &str, form: &Params, dry_run: Option<bool>) -> Result
         allow_event_loss: form.has("allow-event-loss").then_some(true),
         allow_repeats: form.has("allow-repeats").then_some(true),
         execution: form.optional("execution"),
+        digest: form.optional("digest"),
         dry_run,
     };
     Ok(api::rewind_instance(hub, form.get("id"), &query, &api::Reason { reason: form.optional("reason") }))
@@ -50,5 +51,6 @@ fn render(ctx: &Context<'_>, plan: &RewindPlan) -> Markup {
     html! {
         @for warning in &plan.warnings { (view::notice(Tone::Warning, "Before you continue", warning)) }
         @if !plan.steps.is_empty() { (view::table(&["Event", "Step", "Effect"], &rows)) }
+        @if ctx.params.has("to") { input type="hidden" name="digest" value=(plan.digest); }
     }
 }

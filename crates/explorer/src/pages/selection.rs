@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::instances::PAGE_SIZE;
 use crate::actions;
-use crate::client::{Result, invalid};
+use crate::client::{Result, invalid, problem};
 use crate::context::Context;
 use crate::params::Params;
 use crate::shell::CommandLine;
@@ -15,6 +15,8 @@ use crate::view::{self, Page, Tone};
 
 /// Each read holds an instance's payloads.
 const CONCURRENT_READS: usize = 5;
+/// The form field with a previewed execution and its instance.
+const EXECUTION: &str = "execution";
 
 pub(super) fn checkbox(instance: &api::Instance) -> Markup {
     let allowed = BulkAction::ALL.into_iter().filter(|action| super::instance::allows(instance, *action));
@@ -50,32 +52,58 @@ fn requested(ctx: &Context<'_>) -> Result<(BulkAction, Vec<String>)> {
     Ok((action, ids))
 }
 
-/// Why the action leaves an instance out, if it does.
-async fn obstacle(ctx: &Context<'_>, action: BulkAction, id: &str) -> Option<String> {
-    match ctx.api.call(api::show_instance(&ctx.hub, id)).await {
-        Err(problem) => Some(problem.detail),
-        Ok(it) if !super::instance::allows(&it, action) => Some(format!("it is {}", it.status)),
-        Ok(it) if action.is_for_roots() => {
-            it.parent.map(|parent| format!("it is a sub-orchestration of {parent}"))
-        }
-        Ok(_) => None,
+/// The instance's execution, or why the action leaves it out.
+async fn examine(ctx: &Context<'_>, action: BulkAction, id: &str) -> std::result::Result<String, String> {
+    let it = ctx.api.call(api::show_instance(&ctx.hub, id)).await.map_err(|problem| problem.detail)?;
+    if !super::instance::allows(&it, action) {
+        return Err(format!("it is {}", it.status));
     }
+    match it.parent.filter(|_| action.is_for_roots()) {
+        Some(parent) => Err(format!("it is a sub-orchestration of {parent}")),
+        None => Ok(it.execution),
+    }
+}
+
+async fn examine_all(
+    ctx: &Context<'_>,
+    action: BulkAction,
+    ids: &[String],
+) -> Vec<std::result::Result<String, String>> {
+    let mut found = Vec::new();
+    for ids in ids.chunks(CONCURRENT_READS) {
+        found.extend(join_all(ids.iter().map(|id| examine(ctx, action, id))).await);
+    }
+    found
+}
+
+/// Refuses to discard the history of an execution that the preview did not show.
+async fn check_previewed(ctx: &Context<'_>, action: BulkAction, ids: &[String]) -> Result<()> {
+    if !matches!(action, BulkAction::Purge | BulkAction::Restart) {
+        return Ok(());
+    }
+    let previewed = ctx.params.all(EXECUTION);
+    for (id, found) in ids.iter().zip(examine_all(ctx, action, ids).await) {
+        if found.is_ok_and(|execution| !previewed.contains(&format!("{execution} {id}"))) {
+            let detail = format!("instance {id:?} was started again since the preview");
+            let next = "Nothing was changed. Select the instances again.";
+            return Err(problem(409, "Instance has changed since the preview", detail, next));
+        }
+    }
+    Ok(())
 }
 
 pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
     let (action, ids) = requested(ctx)?;
-    let mut obstacles = Vec::new();
-    for ids in ids.chunks(CONCURRENT_READS) {
-        obstacles.extend(join_all(ids.iter().map(|id| obstacle(ctx, action, id))).await);
-    }
-    let affected = Vec::from_iter(ids.iter().zip(&obstacles).filter(|it| it.1.is_none()).map(|it| it.0));
+    let examined = examine_all(ctx, action, &ids).await;
+    let affected =
+        Vec::from_iter(ids.iter().zip(&examined).filter_map(|(id, it)| Some((id, it.as_ref().ok()?))));
     let (verb, name) = (format!("instance {action}"), label(action.as_str()));
     let (count, effect) = (plural(affected.len() as u64, "instance"), actions::effect(&verb)?);
     let rows = html! {
-        @for (id, obstacle) in ids.iter().zip(&obstacles) {
+        @for (id, found) in ids.iter().zip(&examined) {
             tr {
                 td { (view::instance_link(ctx, id)) }
-                @if let Some(why) = obstacle { td.muted { "Skipped: " (clip(why, 200)) } } @else { td { (name) } }
+                @if let Err(why) = found { td.muted { "Skipped: " (clip(why, 200)) } } @else { td { (name) } }
             }
         }
     };
@@ -85,13 +113,16 @@ pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
             p { (effect) @if action == BulkAction::Terminate { " Its sub-orchestrations end too." } }
             (view::table(&["Instance", "Effect"], &rows))
             (view::hidden(&ctx.params.with(&[("id", ""), ("key", &ctx.api.host.fresh_id())])))
-            @for id in &affected { input type="hidden" name="id" value=(id); }
+            @for (id, execution) in &affected {
+                input type="hidden" name="id" value=(id);
+                input type="hidden" name=(EXECUTION) value={ (execution) " " (id) };
+            }
             div.buttons {
                 @if !affected.is_empty() { button.button.danger { (name) " " (count) } }
                 button.button.scripted type="button" data-back { "Back" }
             }
             @if !affected.is_empty() {
-                (affected.iter().fold(CommandLine::new(&verb), |line, id| line.argument(id)).option("hub", &ctx.hub))
+                (affected.iter().fold(CommandLine::new(&verb), |line, it| line.argument(it.0)).option("hub", &ctx.hub))
             }
         }
     };
@@ -101,6 +132,7 @@ pub(crate) async fn preview(ctx: &Context<'_>) -> Result<Page> {
 pub(crate) async fn apply(ctx: &Context<'_>) -> Result<Page> {
     let (action, ids) = requested(ctx)?;
     let (verb, key) = (format!("instance {action}"), ctx.params.required("key")?);
+    check_previewed(ctx, action, &ids).await?;
     let forms = ids.iter().enumerate();
     let forms: Vec<Params> = forms
         .map(|(index, id)| Params::default().with(&[("id", id), ("key", &format!("{key}-{index}"))]))

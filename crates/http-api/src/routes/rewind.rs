@@ -54,7 +54,8 @@ async fn rewind(
     OptionalJson(body): OptionalJson<Option<Reason>>,
 ) -> Result<JsonBody<Done>, Problem> {
     app.allow(Action::Write, Resource::Instance(&path.hub, &path.id))?;
-    let RewindQuery { all_failures, to, execution, relock, allow_event_loss, allow_repeats, dry_run } = query;
+    let RewindQuery { all_failures, to, execution, digest, relock, allow_event_loss, allow_repeats, dry_run } =
+        query;
     let relock = relock == Some(true);
     if (to.is_some() && (all_failures || relock)) || (to.is_none() && execution.is_some()) {
         return Err(Problem::new(
@@ -95,7 +96,11 @@ async fn rewind(
     }
     let blocked = preview.as_ref().and_then(|it| it.blocked);
     let plan = preview.filter(|_| blocked.is_none()).map(|it| plan(it, command.to.as_ref(), gaps.as_deref()));
-    let plan = plan.map(|it| add_doubts(it, &doubts));
+    let plan = plan.map(|it| seal(add_doubts(it, &doubts)));
+    if !is_dry && plan.as_ref().zip(digest).is_some_and(|(plan, previewed)| plan.digest != previewed) {
+        let detail = format!("instance {:?} has advanced since the preview", id.as_str());
+        return Err(Problem::new(&codes::PREVIEW_OUTDATED, detail));
+    }
     // A blocked request is still sent, because it may be the retry of one that succeeded.
     let reply = if is_dry {
         blocked.map_or(Reply::Unchanged, |it| Reply::Refused(it.into()))
@@ -147,6 +152,12 @@ fn add_doubts(mut plan: RewindPlan, doubts: &[Doubt]) -> RewindPlan {
     let omitted = doubts.len().saturating_sub(DOUBTS_MAX);
     plan.warnings.extend((omitted > 0).then(|| format!("So may work in {omitted} more sub-orchestrations.")));
     plan
+}
+
+/// Sets the digest of a complete plan.
+fn seal(plan: RewindPlan) -> RewindPlan {
+    let digest = blake3::hash(format!("{plan:?}").as_bytes());
+    RewindPlan { digest: hex::encode(&digest.as_bytes()[..16]), ..plan }
 }
 
 fn explain(blocked: Blocked, id: &InstanceId) -> Problem {
@@ -226,8 +237,12 @@ fn plan(preview: Preview, reset: Option<&ResetPoint>, gaps: Option<&str>) -> Rew
             effect: effect.to_owned(),
         }
     });
-    let mut plan =
-        RewindPlan { execution, steps: steps.collect(), warnings: warnings.into_iter().flatten().collect() };
+    let mut plan = RewindPlan {
+        execution,
+        steps: steps.collect(),
+        warnings: warnings.into_iter().flatten().collect(),
+        digest: String::new(),
+    };
     if reset.and_then(|it| it.descendants.as_deref()).is_some_and(|it| reset_events::list(it, &mut plan)) {
         plan.warnings.push(format!("Some of them arrived after a timer, and now precede it. {REORDERED}"));
     }

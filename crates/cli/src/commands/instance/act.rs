@@ -13,6 +13,7 @@ use super::value;
 use crate::args::Global;
 use crate::client::Client;
 use crate::commands::batch::{self, CHANGED, Outcome};
+use crate::commands::consent::Consent;
 use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
@@ -173,7 +174,8 @@ impl Restart {
             return self.selection.apply(request, global).await;
         }
         let ids = batch::ids(self.selection.ids)?;
-        self.selection.consent.check(&format!("restart {}, discarding history and output", named(&ids)))?;
+        let what = format!("restart {}, discarding history and output", named(&ids));
+        confirm_same(self.selection.consent, &what, &ids, global).await?;
         let query = api::RestartQuery { latest_input };
         let restart = async |id: &str| api::restart_instance(&global.hub, id, &query).or_queue(false);
         batch::each(&ids, restart, "instances", CHANGED, global).await
@@ -214,10 +216,33 @@ impl Purge {
         }
         let query = api::PurgeQuery { recursive: self.recursive };
         let ids = batch::ids(self.selection.ids)?;
-        self.selection.consent.check(&format!("purge {}", named(&ids)))?;
+        confirm_same(self.selection.consent, &format!("purge {}", named(&ids)), &ids, global).await?;
         let purge = async |id: &str| self.queue.apply(api::purge_instance(&global.hub, id, &query));
         batch::each(&ids, purge, "instances", PURGED, global).await
     }
+}
+
+/// Asks for confirmation, and refuses if an id has come to name another execution meanwhile.
+async fn confirm_same(consent: Consent, what: &str, ids: &[String], global: &Global) -> Result<(), Failed> {
+    if !consent.asks() {
+        return consent.check(what);
+    }
+    let client = Client::of(global);
+    // The write reports an instance that cannot be read.
+    let execution =
+        async |id| Some(client.send(api::show_instance(&global.hub, id)).await.ok()?.value.execution);
+    let mut before = Vec::new();
+    for id in ids {
+        before.push(execution(id).await);
+    }
+    consent.check(what)?;
+    for (id, before) in ids.iter().zip(before) {
+        if execution(id).await.is_some_and(|now| Some(now) != before) {
+            let cause = format!("instance {id:?} was started again while the command waited");
+            return Err(Failed::new(Exit::RefusedForSafety, &codes::PREVIEW_OUTDATED, cause));
+        }
+    }
+    Ok(())
 }
 
 fn named(ids: &[String]) -> String {

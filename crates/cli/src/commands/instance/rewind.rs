@@ -99,6 +99,8 @@ impl Rewind {
             }
             selection.consent.check(&format!("reset instance {id:?}, discarding its later history"))?;
             query.execution = Some(plan.execution);
+            // With `--yes`, nobody has decided by the preview.
+            query.digest = (!selection.consent.is_given()).then_some(plan.digest);
         }
         let rewind = async |id: &str| api::rewind_instance(&global.hub, id, &query, &reason).or_queue(false);
         batch::each(&ids, rewind, "instances", REWOUND, global).await

@@ -40,7 +40,7 @@ def run(line, code=0, **variables):
     return done.stderr + done.stdout if code else json.loads(done.stdout)
 
 
-def confirm_after(line, meanwhile):
+def confirm_after(line, meanwhile, code=0):
     """Runs a command at a terminal, and answers its question once `meanwhile` has returned."""
     keyboard, terminal = pty.openpty()
     with subprocess.Popen(command(line), stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as asking:
@@ -53,7 +53,9 @@ def confirm_after(line, meanwhile):
             meanwhile()
         finally:
             os.write(keyboard, b"y\n")
-        return json.loads(asking.communicate(timeout=TIMEOUT)[0])
+        output, errors = asking.communicate(timeout=TIMEOUT)
+        assert asking.returncode == code, errors
+        return (errors + output).decode() if code else json.loads(output)
 
 
 def call(method, path, body=None):
@@ -70,6 +72,14 @@ def submit(page, form, **headers):
         return urlopen(Request(f"{HTTP}/ui/{page}", form, headers), timeout=TIMEOUT).read()
     except HTTPError as error:
         return error.read()
+
+
+def hidden_fields(page, action):
+    """The body that a form of the explorer submits."""
+    text = page if isinstance(page, bytes) else urlopen(f"{HTTP}/ui/{page}", timeout=TIMEOUT).read()
+    form = text.decode().partition(f'method="post" action="./{action}"')[2].partition("</form>")[0]
+    fields = re.findall(r'<input (?:type="hidden" )?name="(\w+)" value="([^"]*)"', form)
+    return "&".join(f"{name}={quote(value)}" for name, value in fields).encode()
 
 
 def ended(id):
@@ -146,6 +156,12 @@ def eternal(ctx, again):
     yield ctx.wait_for_external_event("end")
 
 
+def instalments(ctx, _):
+    for number in range(4):
+        yield ctx.call_activity(step, input=f"instalment {number}")
+        yield ctx.wait_for_external_event("next")
+
+
 def advance(id, status):
     hub.raise_orchestration_event(id, "status", data=status)
     eventually(id, lambda: hub.get_orchestration_state(id).serialized_custom_status, json.dumps(status))
@@ -175,12 +191,9 @@ def a_bulk_action_spares_what_began_to_match_after_its_preview():
     totals = call("POST", f"{actions}&created_before={quote(cutoff)}", {"action": "purge"})
     assert (totals["changed"], [(it["id"], it["code"]) for it in totals["failures"]]) == (1, [("w3", "OL-2242")])
 
-    page = urlopen(f"{HTTP}/ui/bulk?hub=default&verb=purge&name=waiter", timeout=TIMEOUT).read().decode()
-    form = page[page.index('action="./bulk"') :].partition("</form>")[0]
-    fields = re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', form)
+    body = hidden_fields("bulk?hub=default&verb=purge&name=waiter", "bulk")
     advance("w4", "late")
     finish("w4")
-    body = "&".join(f"{name}={quote(value)}" for name, value in fields).encode()
     assert b"1 instance changed" in submit("bulk", body)
     assert [it["id"] for it in run("instance list --name waiter")["instances"]] == ["w4"]
 
@@ -262,9 +275,46 @@ def a_restart_needs_the_first_input():
     run("instance restart retried --yes")
 
 
+def a_reset_asks_again_if_more_steps_would_be_repeated():
+    def pay(number):
+        hub.raise_orchestration_event("loan", "next")
+        eventually("the instalment", lambda: runs[f"instalment {number}"], 1)
+
+    start(instalments, "loan")
+    pay(1)
+    events = run("instance history loan")["events"]
+    first = next(it["number"] for it in events if it["kind"] == "TaskScheduled")
+    assert "OL-2243" in confirm_after(f"instance rewind loan --to {first}", lambda: pay(2), code=NOT_CONFIRMED)
+    form = hidden_fields(f"action?hub=default&verb=instance+rewind&id=loan&to={first}", "action")
+    pay(3)
+    page = submit("action", form)
+    assert b"OL-2243" in page and runs["instalment 0"] == 1, page
+    submit("action", hidden_fields(page, "action"))
+    eventually("the reset", lambda: runs["instalment 3"], 2)
+
+
+def a_confirmation_does_not_reach_a_later_instance_with_the_same_id():
+    def again():
+        run("instance restart reused --yes")
+        assert ended("reused") == "COMPLETED"
+
+    hub.schedule_new_orchestration(payment, input="reused", instance_id="reused")
+    assert ended("reused") == "COMPLETED"
+    for verb in ("purge", "restart"):
+        assert "OL-2243" in confirm_after(f"instance {verb} reused", again, code=NOT_CONFIRMED)
+        form = hidden_fields(f"selection?hub=default&verb={verb}&id=reused", "selection")
+        again()
+        assert b"started again" in submit("selection", form)
+    assert runs["reused"] == 5
+    confirm_after("instance restart reused", lambda: None)
+    assert ended("reused") == "COMPLETED"
+    form = hidden_fields("selection?hub=default&verb=purge&id=reused", "selection")
+    assert b"1 instance changed" in submit("selection", form)
+
+
 def main():
     with worker.TaskHubGrpcWorker(host_address=GRPC) as running:
-        for it in (waiter, payment, checkout, order, shipment, catcher, pages, eternal):
+        for it in (waiter, payment, checkout, order, shipment, catcher, pages, eternal, instalments):
             running.add_orchestrator(it)
         for it in (step, slow):
             running.add_activity(it)
@@ -276,6 +326,8 @@ def main():
         a_rewind_asks_if_the_code_may_have_caught_the_failure()
         a_restart_needs_the_first_input()
         a_rewind_keeps_a_result_that_came_after_the_failure()
+        a_reset_asks_again_if_more_steps_would_be_repeated()
+        a_confirmation_does_not_reach_a_later_instance_with_the_same_id()
 
 
 if __name__ == "__main__":

@@ -381,7 +381,7 @@ super::codes! { REQUEST_CODES
     Error ENTITY_HAS_BACKLOG "OL-2220" "entity has only pending operations" {
         "The entity has no state to delete. A deletion discards pending operations only if the entity is stopped, and not those that wait for a lock."
         "Nothing was changed. The operations run when a worker handles the entity."
-        "To discard them, run `outlast entity stop ID`, then delete it again. If it is locked, end the holder first."
+        "To discard the operations, run `outlast entity stop ID`, then delete it again. If it is locked, end the holder first."
     }
     Error REWIND_REPEATS_WORK "OL-2240" "rewind may repeat work" {
         "A sub-orchestration that the rewind needs was purged or terminated, and would start from its beginning. Or the code may have caught a failure that the rewind would retry."
@@ -397,5 +397,10 @@ super::codes! { REQUEST_CODES
         "A bulk action did not list the previewed instances, and this match has changed since its `created_before`."
         "The instance was left alone."
         "Preview the action again, and pass the `instances` of the preview when you apply it."
+    }
+    Error PREVIEW_OUTDATED "OL-2243" "instance has changed since the preview" {
+        "The instance advanced or was replaced while a reset, restart or purge waited for confirmation, so the action would do more than was confirmed."
+        "The instance was left alone."
+        "Check it, and repeat the action. To keep a running instance from advancing, run `outlast instance suspend ID` first."
     }
 }
