@@ -9,6 +9,8 @@ use crate::{Hub, HubLink};
 operations! {
     /// Returns the status of the responding node.
     fn status() -> NodeStatus = GET "/api/v1/status";
+    /// Returns the time of the responding node.
+    fn show_clock() -> NodeClock = GET "/api/v1/clock";
     /// Confirms that the responding node's clock is right.
     fn confirm_clock() -> () = POST "/api/v1/clock/confirm";
     /// Lists this node's pending and recent queued writes.
@@ -17,6 +19,15 @@ operations! {
     fn send_queued(number: u64) -> QueuedWrite = POST "/api/v1/queued/{number}/send";
     /// Drops a queued write.
     fn drop_queued(number: u64) -> QueuedWrite = DELETE "/api/v1/queued/{number}";
+}
+
+/// The time of a node.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct NodeClock {
+    /// Version of the response format.
+    pub schema: u32,
+    /// The time that a log entry would get. Relative times count from it.
+    pub now: String,
 }
 
 /// The status of a node.

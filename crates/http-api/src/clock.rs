@@ -1,10 +1,13 @@
-//! The handler that confirms a node's clock.
+//! The handlers that show and confirm a node's clock.
 
 use std::time::Duration;
 
+use api::{NodeClock, SCHEMA};
+use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::AdminOp;
 use http::StatusCode;
+use operations::admin::convert::time;
 use runtime::auth::{Action, Resource};
 use runtime::observe::rfc3339;
 
@@ -15,8 +18,21 @@ use super::route_table::{Route, declare_routes, route};
 
 pub(super) fn routes() -> Vec<Route> {
     declare_routes! {
+        show => Need::Authenticated,
         confirm => Need::Node(Action::Administer),
     }
+}
+
+/// Shows this node's time.
+///
+/// Unlike a machine's clock, it does not follow a jump that nobody has confirmed.
+#[route(
+    get, path = "/api/v1/clock",
+    tag = "node", operation_id = "showClock",
+    responses((status = 200, body = NodeClock))
+)]
+async fn show(State(app): State<App>) -> JsonBody<NodeClock> {
+    JsonBody(NodeClock { schema: SCHEMA, now: time(app.api.now()) })
 }
 
 /// Confirms that this node's clock is right.

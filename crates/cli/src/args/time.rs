@@ -1,22 +1,10 @@
 //! Time arguments, which have the value name `TIME`. The server validates them.
 
-use std::convert::Infallible;
-
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Command};
 use jiff::tz::{Offset, TimeZone};
 use operations::admin::convert;
-use partition::clock::timestamp;
 use runtime::values::time::Time;
-
-/// Replaces a relative time by a fixed one, so that retries and later pages send the same request.
-pub(crate) fn fixed(text: &str) -> Result<String, Infallible> {
-    let now = timestamp(jiff::Timestamp::now().as_duration().unsigned_abs());
-    Ok(match Time::parse(text) {
-        Ok(time) if time.absolute().is_none() => convert::time(time.resolve(now)),
-        Ok(_) | Err(_) => text.to_owned(),
-    })
-}
 
 /// A note for each given time that has no zone.
 ///

@@ -119,7 +119,7 @@ pub(crate) struct Signal {
     #[arg(long, value_name = "JSON")]
     data: Option<String>,
     /// Deliver no earlier than this time, such as 2027-01-05T09:00Z or "in 2h"
-    #[arg(long, value_name = "TIME", value_parser = crate::args::time::fixed)]
+    #[arg(long, value_name = "TIME")]
     at: Option<String>,
     #[command(flatten)]
     queue: Queue,
@@ -183,8 +183,9 @@ impl Entity {
                 hint_age(entity.as_of.as_ref(), global);
                 output::show(&entity, FIELDS, global)
             }
-            Self::Signal(Signal { id, operation, data, at, queue }) => {
+            Self::Signal(Signal { id, operation, data, mut at, queue }) => {
                 let data = data.as_deref().map(value).transpose()?;
+                super::relative_times::fix([&mut at], global).await?;
                 let request =
                     api::signal_entity(hub, &id, &operation, &api::SignalQuery { at }, data.as_deref());
                 let done =

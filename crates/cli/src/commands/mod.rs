@@ -37,6 +37,7 @@ mod pages;
 pub(crate) mod partition;
 mod plan;
 pub(crate) mod recovery;
+mod relative_times;
 mod restore;
 pub(crate) mod schedule;
 pub(crate) mod serve;

@@ -98,10 +98,10 @@ pub(crate) struct Spec {
     #[arg(long, value_name = "DURATION")]
     every: Option<String>,
     /// Start no runs before this time, such as 2027-01-05T09:00Z or "in 2h"
-    #[arg(long, value_name = "TIME", value_parser = crate::args::time::fixed)]
+    #[arg(long, value_name = "TIME")]
     start_at: Option<String>,
     /// Start no runs at or after this time, such as 2027-01-05T09:00Z or "in 2h"
-    #[arg(long, value_name = "TIME", value_parser = crate::args::time::fixed)]
+    #[arg(long, value_name = "TIME")]
     end_at: Option<String>,
     /// Which missed runs to start: skip, one or all [default: one]
     #[arg(long, value_name = "POLICY", value_parser = or_default::<api::CatchUp>)]
@@ -230,7 +230,10 @@ fn show_with_next_runs(schedule: &Document<api::Schedule>, global: &Global) -> R
 }
 
 impl Schedule {
-    pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
+    pub(crate) async fn run(mut self, global: &Global) -> Result<Exit, Failed> {
+        if let Self::Create(spec) | Self::Update(spec) = &mut self {
+            super::relative_times::fix([&mut spec.start_at, &mut spec.end_at], global).await?;
+        }
         let client = Client::of(global);
         let hub = &global.hub;
         let request = match self {

@@ -52,7 +52,7 @@ impl Selection {
         if !self.is_filter() {
             return preview_ids(&batch::ids(self.ids)?, &request, global).await;
         }
-        let query = InstanceQuery::from(self.filter.with_fixed_times());
+        let query = InstanceQuery::from(self.filter.with_fixed_times(global).await?);
         let (preview, targets) = preview(query.clone(), &request, global).await?;
         let plan = describe(&request, preview.matched, &global.hub);
         if request.action.is_for_roots() {

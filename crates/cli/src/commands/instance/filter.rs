@@ -3,6 +3,10 @@
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
+use crate::args::Global;
+use crate::commands::relative_times;
+use crate::failed::Failed;
+
 /// All given conditions must match. Empty text is rejected where an unset shell variable would select everything.
 #[derive(Debug, Args)]
 #[group(id = "filter", multiple = true)]
@@ -55,18 +59,15 @@ pub(super) struct Filter {
 
 impl Filter {
     /// Fixes relative times, so that an action matches the same instances as its preview.
-    pub(super) fn with_fixed_times(mut self) -> Self {
+    pub(super) async fn with_fixed_times(mut self, global: &Global) -> Result<Self, Failed> {
         let times = [
             &mut self.created_from,
             &mut self.created_before,
             &mut self.updated_from,
             &mut self.updated_before,
         ];
-        for time in times.into_iter().flatten() {
-            let Ok(fixed) = crate::args::time::fixed(time);
-            *time = fixed;
-        }
-        self
+        relative_times::fix(times, global).await?;
+        Ok(self)
     }
 }
 

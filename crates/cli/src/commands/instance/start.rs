@@ -35,7 +35,7 @@ pub(crate) struct Start {
     #[arg(long, value_name = "NAME=VALUE")]
     tag: Vec<String>,
     /// Start no earlier than this time, such as 2027-01-05T09:00Z or "in 2h"
-    #[arg(long, value_name = "TIME", value_parser = crate::args::time::fixed)]
+    #[arg(long, value_name = "TIME")]
     at: Option<String>,
     /// Replace an existing instance with this id if it has one of these statuses
     #[arg(long, value_delimiter = ',', value_name = "STATUS")]
@@ -58,7 +58,9 @@ const COLUMNS: &[Column<Outcome<api::StartedInstance>>] = &[
 impl Start {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
-        let request = self.queue.apply(api::start_instance(&global.hub, &self.body()?));
+        let mut body = self.body()?;
+        crate::commands::relative_times::fix([&mut body.start_at], global).await?;
+        let request = self.queue.apply(api::start_instance(&global.hub, &body));
         let started = batch::write(&client, request, |it| it.id.clone(), global).await?;
         if !self.wait {
             return output::show(&started, COLUMNS, global);

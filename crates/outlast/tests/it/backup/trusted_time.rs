@@ -99,6 +99,34 @@ fn a_node_that_starts_far_past_its_log_holds_timers_until_the_clock_is_corrected
 }
 
 #[test]
+fn relative_times_count_from_the_time_of_the_server() {
+    let scratch = Scratch::new();
+    let mut server = start_node(&scratch);
+    // From here on, the clock of the CLI is a year ahead of the log.
+    server.stop();
+    std::fs::remove_dir_all(scratch.join("data")).unwrap();
+    set_clock(&scratch, &format!("-{}", 365 * 86_400));
+    server.restart();
+    let created = log_time(&server, "recent");
+    let preview = server.run_json(&["instance", "suspend", "--created-before", "30d ago", "--dry-run"]);
+    assert_eq!(preview["matched"], 0, "{preview}");
+    server.run_json(&[
+        "schedule",
+        "create",
+        "daily",
+        "--orchestration",
+        "job",
+        "--every",
+        "1h",
+        "--start-at",
+        "in 2d",
+    ]);
+    let begins: Timestamp =
+        run(&server, "schedule show daily")["start_at"].as_str().unwrap().parse().unwrap();
+    assert_eq!(begins.duration_since(created).as_hours(), 48);
+}
+
+#[test]
 fn a_node_with_the_ca_key_that_boots_years_ahead_keeps_its_certificate_and_is_in_health() {
     let scratch = Scratch::new();
     let mut cluster = Cluster::of_each(&[with_clock(&scratch, "+0"), FREQUENT, FREQUENT]);
