@@ -35,6 +35,8 @@ pub struct TrustedTime {
     own: Arc<dyn Clock>,
     shared: AgreedTime,
     downtime_max: Duration,
+    /// Monotonic time.
+    started: Duration,
     state: Mutex<State>,
     status: watch::Sender<TimeStatus>,
 }
@@ -45,7 +47,15 @@ struct State {
     /// earlier.
     floor: Option<Duration>,
     checks: Checks,
+    /// The floor from which the clock passed the downtime check, while nothing else has confirmed the time between.
+    unconfirmed_from: Option<Duration>,
     steady: StampClock,
+}
+
+impl State {
+    fn confirm(&mut self) {
+        (self.checks, self.unconfirmed_from) = (Checks { seeds: true, downtime: true }, None);
+    }
 }
 
 /// Which of the module's checks have passed.
@@ -65,8 +75,16 @@ impl TrustedTime {
             downtime: mutants::active("clock-trusted-after-any-downtime"),
         };
         let steady = StampClock::new(Arc::clone(&own), shared.clone());
-        let state = Mutex::new(State { floor: None, checks, steady });
-        let time = Self { own, shared, downtime_max, state, status: watch::Sender::new(TimeStatus::Unknown) };
+        let state = Mutex::new(State { floor: None, checks, unconfirmed_from: None, steady });
+        let started = own.monotonic();
+        let time = Self {
+            own,
+            shared,
+            downtime_max,
+            started,
+            state,
+            status: watch::Sender::new(TimeStatus::Unknown),
+        };
         time.update(|_| {});
         time
     }
@@ -85,7 +103,9 @@ impl TrustedTime {
         let mut state = self.lock();
         change(&mut state);
         let earliest = state.floor.map(|floor| floor + self.own.monotonic());
-        state.checks.downtime |= earliest.is_some_and(|at| self.own.wall() <= at + self.downtime_max);
+        if !state.checks.downtime && earliest.is_some_and(|at| self.own.wall() <= at + self.downtime_max) {
+            (state.checks.downtime, state.unconfirmed_from) = (true, state.floor);
+        }
         let held = state.floor.filter(|_| !state.checks.downtime);
         self.shared.hold(held);
         self.shared.set_ceiling((!state.checks.seeds).then(|| earliest.unwrap_or_default()));
@@ -119,13 +139,13 @@ impl TrustedTime {
     pub fn set_agreed(&self, began: Option<Duration>) {
         self.shared.set(began);
         if began.is_some() {
-            self.update(|state| state.checks = Checks { seeds: true, downtime: true });
+            self.update(State::confirm);
         }
     }
 
     /// Adopts the clock at once, on an operator's word. The seed nodes still overrule it.
     pub fn confirm(&self) {
-        self.update(|state| state.checks = Checks { seeds: true, downtime: true });
+        self.update(State::confirm);
         self.shared.step();
         self.status.send_modify(|_| {});
     }
@@ -173,6 +193,16 @@ impl TrustedTime {
     /// The time by which data may be deleted; `None` until it is known.
     pub fn trusted(&self) -> Option<Timestamp> {
         (self.status() == TimeStatus::Known).then(|| self.earliest())
+    }
+
+    /// The time by which a backup that is retained for `period` may be deleted, once the time is known.
+    ///
+    /// A downtime that only the clock attests counts once the process has run for that period. A clock that is
+    /// days ahead at startup thus leaves the restore points as much time as a correct one would.
+    pub fn earliest_for_backups(&self, period: Duration) -> Timestamp {
+        let (now, monotonic) = (self.earliest(), self.own.monotonic());
+        let floor = self.lock().unconfirmed_from.filter(|_| monotonic.saturating_sub(self.started) < period);
+        floor.map_or(now, |floor| now.min(timestamp(floor + monotonic)))
     }
 
     /// The wall clock, unless the seed nodes contradict it or it is more than `lead_max` past the held time.
@@ -252,6 +282,20 @@ mod tests {
         assert_eq!(time.trusted(), Some(day(365)));
         time.observe_stored(day(2));
         assert_eq!(time.trusted(), Some(day(365)), "a restore opens an old log");
+    }
+
+    #[test]
+    fn a_downtime_ages_backups_once_it_is_confirmed_or_their_retention_has_passed() {
+        let (clock, time) = start(20);
+        time.set_alone();
+        clock.advance(DAY * 6);
+        assert_eq!([7, 6].map(|days| time.earliest_for_backups(DAY * days)), [day(6), day(26)]);
+        time.confirm();
+        assert_eq!(time.earliest_for_backups(DAY * 7), day(26));
+
+        let (_, time) = start(20);
+        time.set_agreed(Some(STOPPED + DAY * 20));
+        assert_eq!(time.earliest_for_backups(DAY * 7), day(20));
     }
 
     #[test]

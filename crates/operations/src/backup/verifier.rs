@@ -113,7 +113,8 @@ impl BackupService {
 
     /// The time from which a hub's retention period counts back: the earlier of trusted time and its log time.
     async fn retention_time(&self, hub: &HubView) -> Option<Timestamp> {
-        let trusted = self.node.time().trusted()?;
+        let time = self.node.time();
+        let trusted = time.trusted()?.min(time.earliest_for_backups(DAY * hub.backup.keep_days));
         let partitions = self.node.open_hub_of(hub.id)?.maintenance_of_all().await.ok()?;
         Some(partitions.iter().map(|it| Timestamp::from(it.now)).fold(trusted, Ord::min))
     }

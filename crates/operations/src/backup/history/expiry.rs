@@ -149,7 +149,8 @@ impl BackupService {
         found: &HubHistory,
         named: &[String],
     ) -> Result<Vec<ArchiveExpiry>, OperationError> {
-        let catalog = LocalCatalog { now: self.node.time().earliest(), ..self.stores.local_catalog().await? };
+        let keep_days = found.histories.archives.values().map(|it| it.1.keep_days).max().unwrap_or_default();
+        let catalog = LocalCatalog { now: self.expiry_now(keep_days), ..self.stores.local_catalog().await? };
         let mut planned = BTreeMap::new();
         for (id, opened) in &found.histories.archives {
             if let Some(history) = found.histories.of_archive(id)
@@ -164,6 +165,12 @@ impl BackupService {
             }
         }
         Ok(planned.into_values().collect())
+    }
+
+    /// The time against which a retention period is counted.
+    fn expiry_now(&self, keep_days: u32) -> Timestamp {
+        let period = expiry_time(Timestamp::ZERO, keep_days).since(Timestamp::ZERO);
+        self.node.time().earliest_for_backups(period)
     }
 
     /// The record comes first, so that nothing lists a partial archive, and the descriptor last, so that a retry finds it.
@@ -220,7 +227,7 @@ impl BackupService {
     }
 
     async fn expire_catalogs(&self, url: &str, keep_days: u32) -> Result<(), OperationError> {
-        let (bucket, now) = (self.stores.bucket(url)?, self.node.time().earliest());
+        let (bucket, now) = (self.stores.bucket(url)?, self.expiry_now(keep_days));
         // A superseded archive keeps the restore points of one period for another period.
         let horizon = now.minus(expiry_time(now, keep_days).since(now) * 2);
         let cluster = self.node.catalog().backups().await?.cluster;

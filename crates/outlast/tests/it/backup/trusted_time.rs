@@ -61,6 +61,20 @@ fn a_clock_jump_deletes_no_restore_point_until_it_is_confirmed() {
 }
 
 #[test]
+fn a_node_that_starts_weeks_ahead_deletes_no_restore_point() {
+    let scratch = Scratch::new();
+    let mut server = start_node(&scratch);
+    let first = back_up(&server, 1, &file_url(&scratch.join("store")));
+    start(&server, "orders", "second");
+    run(&server, "backup create orders --snapshot");
+
+    restart_at(&mut server, &scratch, &days(20));
+    start(&server, "orders", "third");
+    server.says("backup retention ran");
+    run(&server, &format!("hub restore orders --at {first} --as earlier --dry-run"));
+}
+
+#[test]
 fn a_node_that_starts_far_past_its_log_holds_timers_until_the_clock_is_corrected_or_confirmed() {
     let scratch = Scratch::new();
     let mut server = start_node(&scratch);
