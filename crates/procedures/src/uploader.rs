@@ -389,7 +389,13 @@ impl<'a, H: Host> Uploader<'a, H> {
             if self.upload_through(archive, snapshot.index).await?.run <= snapshot.index {
                 Box::pin(snapshot.publish(archive, self.partition.0)).await?;
             }
-            self.record(snapshot.record(&self.status().await?.state.progress, now)).await?;
+            let mut state = self.status().await?.state;
+            state.progress = snapshot.record(&state.progress, now);
+            // In the same entry: an error that outlives its gap would be reported as lag.
+            if writer::snapshot_due(&state, now).is_none() {
+                state.progress.error.clear();
+            }
+            self.record(state.progress).await?;
             self.finished = None;
         }
         let state = self.status().await?.state;
