@@ -84,6 +84,10 @@ pub(super) fn authorization(global: &Global, server: &str) -> Result<Option<Head
 }
 
 pub(super) fn bearer(token: &str) -> Result<HeaderValue, Failed> {
+    if token.trim().is_empty() {
+        return Err(Failed::usage("the token is empty")
+            .next("set it, or omit --token-file and unset OUTLAST_TOKEN if no token is needed"));
+    }
     let mut bearer = HeaderValue::try_from(format!("Bearer {}", token.trim()))
         .map_err(|_| Failed::usage("the token contains invalid characters"))?;
     bearer.set_sensitive(true);

@@ -190,6 +190,9 @@ fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
                 "tls.key does not belong to the first certificate in tls.certificate, which must be the server's own"
                     .to_owned()
             }
+            rustls::Error::InvalidCertificate(why) => format!(
+                "tls.certificate is not a usable X.509 version 3 certificate; issue one with a subjectAltName ({why})"
+            ),
             error => format!("tls.certificate: {error}"),
         })?;
     // A client that resumes a session would not present its certificate again.
