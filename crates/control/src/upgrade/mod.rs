@@ -149,6 +149,7 @@ fn enter(progress: &mut Progress, stage: Stage, now: Timestamp) {
     progress.set_stage(stage);
     progress.since = now.into();
     progress.waiting.clear();
+    progress.lacks_evidence = false;
     if stage == Stage::Check {
         progress.batch.clear();
     }
@@ -192,7 +193,11 @@ impl Controller {
                 step.fail(&why);
             }
             (_, Verdict::Unhealthy(why)) => step.wait(&format!("unhealthy: {why}")),
-            (_, Verdict::Unknown(why)) => step.wait(&format!("health is unknown: {why}")),
+            (_, Verdict::Unknown(why)) => {
+                step.wait(&format!("health is unknown: {why}"));
+                let progress = &mut step.upgrade.progress;
+                progress.lacks_evidence = progress.paused && progress.needs_work;
+            }
             (Stage::Check, Verdict::Healthy) => step.start_batch(),
             (Stage::Observe, Verdict::Healthy) if lasted >= u128::from(upgrade.policy.observe_ms) => {
                 enter(&mut step.upgrade.progress, Stage::Check, now);

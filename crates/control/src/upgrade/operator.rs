@@ -12,6 +12,8 @@ pub enum Request {
     Pause,
     /// Continue with a new deadline.
     Resume,
+    /// Continue with a new deadline, and still count the failures so far.
+    Reassess,
     /// Let a service's new version pass without having done any work.
     AllowIdle,
     /// Return all members to their previous version.
@@ -34,7 +36,9 @@ pub fn implied_target(upgrades: &[Upgrade], request: Request) -> Result<&Upgrade
         match request {
             Request::Rollback => it.holds_version() || (is_completed(it) && !it.is_cluster() && !is_replaced),
             Request::Abort => it.holds_version(),
-            Request::Pause | Request::Resume | Request::AllowIdle | Request::Finalize => false,
+            Request::Pause | Request::Resume | Request::Reassess | Request::AllowIdle | Request::Finalize => {
+                false
+            }
         }
     };
     let candidates: Vec<&Upgrade> = upgrades.iter().filter(is_candidate).collect();
@@ -63,6 +67,10 @@ pub fn apply_request(
                 enter(&mut next, upgrade.progress.stage(), now);
                 (next.paused, next.attempt) = (false, now.into());
             }
+        }
+        (Request::Reassess, Phase::Upgrading | Phase::RollingBack) => {
+            enter(&mut next, upgrade.progress.stage(), now);
+            next.paused = false;
         }
         (Request::AllowIdle, Phase::Upgrading | Phase::RollingBack) => next.needs_work = false,
         (Request::Rollback, Phase::Completed) if upgrade.is_cluster() => {

@@ -1,7 +1,7 @@
 //! Reads upgrades, and applies an operator's requests to them.
 
 use api::{RollingUpgrade, UpgradeAction, UpgradeActionRequest, UpgradeStatus};
-use control::upgrade::{Request, apply_request, implied_target};
+use control::upgrade::{Request, Verdict, apply_request, implied_target};
 use engine::catalog::upgrade::{Phase, Upgrade};
 use engine::catalog::{AdminOp, Refusal};
 use engine::id::NodeId;
@@ -88,6 +88,14 @@ pub async fn intervene(
     if request == Request::Resume && body.allow_idle == Some(true) {
         upgrade = Box::pin(submit(node, upgrade, Request::AllowIdle, by)).await?;
     }
+    // The work that such a pause asks for must be able to fail the release.
+    let has_unseen_failure = request == Request::Resume
+        && upgrade.progress.lacks_evidence
+        && matches!(
+            Box::pin(observe::observe(node, &upgrade)).await?.verdict,
+            Verdict::Unhealthy(_) | Verdict::Failed(_)
+        );
+    let request = if has_unseen_failure { Request::Reassess } else { request };
     let changed = Box::pin(submit(node, upgrade, request, by)).await?;
     Ok(RollingUpgrade { risks: Vec::from_iter(risk), ..view::describe(&changed) })
 }

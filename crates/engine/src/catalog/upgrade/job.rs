@@ -176,6 +176,9 @@ pub struct Progress {
     /// The service's new version must succeed at some work. False before [`super::NEEDS_WORK_SINCE`].
     #[prost(bool, tag = "11")]
     pub needs_work: bool,
+    /// It has paused with unknown health, so nobody has been shown a failure. Set only with `needs_work`.
+    #[prost(bool, tag = "12")]
+    pub lacks_evidence: bool,
 }
 
 /// A node whose process is replaced.

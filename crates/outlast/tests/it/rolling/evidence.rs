@@ -134,3 +134,20 @@ fn a_release_that_has_done_no_work_is_held_if_its_predecessor_did_some() {
     server.run_json(&words("upgrade resume --no-wait"));
     ends_as(server, 4, "completed");
 }
+
+#[test]
+fn work_that_fails_while_a_release_is_paused_for_lack_of_it_rolls_the_release_back() {
+    let scratch = Scratch::new();
+    let server = &Server::start_with(&scratch.join("data"), HOSTING);
+    server.run_json(&words("instance start greet --id before"));
+    create_worker(server, "PART=all");
+    poll(server, "instance show before", |it| it["status"] == "completed");
+
+    start(server, 1, "service upgrade app --no-wait --observe 0s --ready-timeout 20s --env RELEASE=failing");
+    ends_as(server, 1, "paused");
+    until_reported(server, "upgrade status 1", "has done no work yet");
+    server.run_json(&words("instance start greet --id during"));
+    poll(server, "instance show during", |it| it["status"] == "failed");
+    server.run_json(&words("upgrade resume --allow-idle --no-wait"));
+    ends_as(server, 1, "rolled_back");
+}
