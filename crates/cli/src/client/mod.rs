@@ -199,7 +199,7 @@ impl Client {
         if why.contains("invalid peer certificate") {
             let happened = format!("the certificate of {} is not trusted{why}", self.server);
             return Failed::new(Exit::Unavailable, &codes::UNAVAILABLE, happened)
-                .next("pass its CA with --ca FILE, and use a host name that the certificate contains");
+                .next("pass its CA with --ca FILE, and use a host name that the certificate contains; if it has expired, replace it");
         }
         if let Some(address) = self.server.strip_prefix("https://") {
             let happened = if why.contains("corrupt message") {

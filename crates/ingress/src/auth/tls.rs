@@ -104,7 +104,11 @@ impl Certificates {
         if texts == now.tried {
             return;
         }
+        let has_expired = |it: &Offered| it.ends.is_some_and(|end| end <= self.clock.wall());
         match offer(&texts, &self.clock) {
+            Ok(offered) if has_expired(&offered) && !has_expired(&now.offered) => {
+                not_reloaded("tls.certificate has expired");
+            }
             Ok(offered) => {
                 now.offered = offered;
                 self.trust.send_replace(now.offered.trust.clone());

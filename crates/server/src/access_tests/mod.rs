@@ -505,6 +505,13 @@ async fn valid_certificate_is_reloaded_and_invalid_one_is_ignored() {
     certificates.reload();
     let second = offered(&certificates);
     assert_ne!(second, first, "it is a new one");
+    renew(
+        &*guarded.disk,
+        &guarded.authority,
+        clock.wall().saturating_sub(Duration::from_secs(20 * 365 * 86_400)),
+    );
+    certificates.reload();
+    assert_eq!(offered(&certificates), second, "the new one has expired");
     put(&*guarded.disk, "/tls/server.key", "no key");
     certificates.reload();
     assert_eq!(offered(&certificates), second, "the old one still works");
