@@ -23,7 +23,8 @@ fn change(line: &Line<'_>) -> ChangeService {
 
 fn command(line: &Line<'_>) -> Command {
     let (id, revision, service) = (line.small("id"), line.number("revision"), line.value("service"));
-    let progress = Progress { needs_work: line.number("needs_work") != 0, ..Progress::default() };
+    let (needs_work, lacks_evidence) = (line.number("needs_work") != 0, line.number("lacks_evidence") != 0);
+    let progress = Progress { needs_work, lacks_evidence, ..Progress::default() };
     match line.word(1).as_str() {
         "create" => Command::ChangeService(change(line)),
         "assign" => Command::AssignService(AssignService { name: service, revision, nodes: vec![1, 2] }),
