@@ -37,11 +37,20 @@ struct FileId(u64, u64);
 /// Keeps the locked files open; dropping it releases the lock.
 #[derive(Debug)]
 struct RealLock {
-    _directory: Option<fs::File>,
-    _file: fs::File,
+    directory: Option<fs::File>,
+    file: fs::File,
 }
 
 impl Lock for RealLock {}
+
+impl Drop for RealLock {
+    /// Closing is not enough: a child process that is being started shares the files until its exec.
+    fn drop(&mut self) {
+        for file in self.directory.iter().chain([&self.file]) {
+            drop(file.unlock());
+        }
+    }
+}
 
 impl File for RealFile {
     fn set_counter(&self, value: u64) {
@@ -228,6 +237,27 @@ impl Disk for RealDisk {
         let directory = lock_directory_of(path)?;
         let line = format!("process {}\n", std::process::id());
         file.set_len(0).and_then(|()| file.write_all(line.as_bytes())).map_err(LockError::Io)?;
-        Ok(Box::new(RealLock { _directory: directory, _file: file }))
+        Ok(Box::new(RealLock { directory, file }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dropped_lock_is_free_although_its_file_is_still_shared() {
+        let directory = std::env::temp_dir().join(format!("outlast-shared-lock-{}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        let path = directory.join("lock");
+        let file = fs::File::create(&path).unwrap();
+        file.try_lock().unwrap();
+        let lock = RealLock { directory: lock_directory_of(&path).unwrap(), file };
+        let inherited = [lock.directory.as_ref().unwrap(), &lock.file].map(|it| it.try_clone().unwrap());
+        assert!(matches!(RealDisk.lock(&path), Err(LockError::Busy { .. })));
+        drop(lock);
+        assert!(RealDisk.lock(&path).is_ok());
+        drop(inherited);
+        fs::remove_dir_all(directory).unwrap();
     }
 }
