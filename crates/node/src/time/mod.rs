@@ -1,5 +1,6 @@
 //! A node's time: its [`TrustedTime`], the record of when it last ran, and the findings about its clock.
 
+mod downtimes;
 mod trusted;
 
 use std::path::Path;
@@ -19,6 +20,7 @@ use runtime::health::Condition;
 use runtime::observe::{codes, rfc3339};
 use runtime::tasks::propagate_panic;
 
+use self::downtimes::Downtimes;
 pub use self::trusted::{SigningClock, TimeStatus, TrustedTime};
 use crate::catalog::catalog_cache::replace;
 use crate::{Node, Platform};
@@ -31,19 +33,29 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A smaller difference between two times does not affect health.
 pub const FAR: Duration = Duration::from_secs(60);
 
+/// The contents of [`RECORD`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct LastRun {
+    #[prost(message, required, tag = "1")]
+    at: Moment,
+    #[prost(message, required, tag = "2")]
+    unconfirmed: Downtimes,
+}
+
 /// The time of a starting node.
 pub(crate) fn open(config: &Config, platform: &Platform) -> Arc<TrustedTime> {
     let time = TrustedTime::new(Arc::clone(&platform.clock), config.node.downtime_max);
     // Without the record, the logs decide.
-    if let Some(at) = read_record(platform, &config.node.data_dir) {
+    if let Some(LastRun { at, unconfirmed }) = read_record(platform, &config.node.data_dir) {
+        time.resume(unconfirmed);
         time.observe_stored(at.into());
     }
     Arc::new(time)
 }
 
-fn read_record(platform: &Platform, data_dir: &Path) -> Option<Moment> {
+fn read_record(platform: &Platform, data_dir: &Path) -> Option<LastRun> {
     let bytes = platform.disk.open(&data_dir.join(RECORD), Mode::Read).and_then(|it| it.read_all()).ok()?;
-    Moment::decode(&bytes[..]).ok()
+    LastRun::decode(&bytes[..]).ok()
 }
 
 /// Watches the clock until it is trusted, and then keeps the record current. Never returns.
@@ -100,7 +112,8 @@ impl Node {
     /// It blocks.
     fn write_record(&self, now: Timestamp) {
         let path = self.config.node.data_dir.join(RECORD);
-        if let Err(error) = replace(&*self.platform.disk, &path, &Moment::from(now).encode_to_vec()) {
+        let record = LastRun { at: now.into(), unconfirmed: self.time().unconfirmed() };
+        if let Err(error) = replace(&*self.platform.disk, &path, &record.encode_to_vec()) {
             tracing::debug!(%error, "the next start may overestimate the downtime");
         }
     }

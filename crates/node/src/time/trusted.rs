@@ -18,6 +18,8 @@ use partition::mutants;
 use platform::Clock;
 use tokio::sync::watch;
 
+use super::downtimes::Downtimes;
+
 /// How far a node's time is confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeStatus {
@@ -35,8 +37,6 @@ pub struct TrustedTime {
     own: Arc<dyn Clock>,
     shared: AgreedTime,
     downtime_max: Duration,
-    /// Monotonic time.
-    started: Duration,
     state: Mutex<State>,
     status: watch::Sender<TimeStatus>,
 }
@@ -47,14 +47,13 @@ struct State {
     /// earlier.
     floor: Option<Duration>,
     checks: Checks,
-    /// The floor from which the clock passed the downtime check, while nothing else has confirmed the time between.
-    unconfirmed_from: Option<Duration>,
+    unconfirmed: Downtimes,
     steady: StampClock,
 }
 
 impl State {
     fn confirm(&mut self) {
-        (self.checks, self.unconfirmed_from) = (Checks { seeds: true, downtime: true }, None);
+        (self.checks, self.unconfirmed) = (Checks { seeds: true, downtime: true }, Downtimes::default());
     }
 }
 
@@ -75,16 +74,8 @@ impl TrustedTime {
             downtime: mutants::active("clock-trusted-after-any-downtime"),
         };
         let steady = StampClock::new(Arc::clone(&own), shared.clone());
-        let state = Mutex::new(State { floor: None, checks, unconfirmed_from: None, steady });
-        let started = own.monotonic();
-        let time = Self {
-            own,
-            shared,
-            downtime_max,
-            started,
-            state,
-            status: watch::Sender::new(TimeStatus::Unknown),
-        };
+        let state = Mutex::new(State { floor: None, checks, unconfirmed: Downtimes::default(), steady });
+        let time = Self { own, shared, downtime_max, state, status: watch::Sender::new(TimeStatus::Unknown) };
         time.update(|_| {});
         time
     }
@@ -103,8 +94,10 @@ impl TrustedTime {
         let mut state = self.lock();
         change(&mut state);
         let earliest = state.floor.map(|floor| floor + self.own.monotonic());
-        if !state.checks.downtime && earliest.is_some_and(|at| self.own.wall() <= at + self.downtime_max) {
-            (state.checks.downtime, state.unconfirmed_from) = (true, state.floor);
+        let wall = self.own.wall();
+        if let Some(at) = earliest.filter(|at| !state.checks.downtime && wall <= *at + self.downtime_max) {
+            state.checks.downtime = true;
+            state.unconfirmed.push(timestamp(at), timestamp(wall));
         }
         let held = state.floor.filter(|_| !state.checks.downtime);
         self.shared.hold(held);
@@ -123,6 +116,16 @@ impl TrustedTime {
             let floor = at.since(Timestamp::ZERO).saturating_sub(self.own.monotonic());
             self.update(|state| state.floor = state.floor.max(Some(floor)));
         }
+    }
+
+    /// Adopts the downtimes of earlier runs. Call it before [`Self::observe_stored`].
+    pub(super) fn resume(&self, unconfirmed: Downtimes) {
+        self.lock().unconfirmed = unconfirmed;
+    }
+
+    /// What the next run must [resume](Self::resume).
+    pub(super) fn unconfirmed(&self) -> Downtimes {
+        self.lock().unconfirmed.clone()
     }
 
     /// Compares the clock with the stored times again. A directory without any is new, and passes.
@@ -197,12 +200,11 @@ impl TrustedTime {
 
     /// The time by which a backup that is retained for `period` may be deleted, once the time is known.
     ///
-    /// A downtime that only the clock attests counts once the process has run for that period. A clock that is
+    /// A downtime that only the clock attests counts once the node has run for that period. A clock that is
     /// days ahead at startup thus leaves the restore points as much time as a correct one would.
     pub fn earliest_for_backups(&self, period: Duration) -> Timestamp {
-        let (now, monotonic) = (self.earliest(), self.own.monotonic());
-        let floor = self.lock().unconfirmed_from.filter(|_| monotonic.saturating_sub(self.started) < period);
-        floor.map_or(now, |floor| now.min(timestamp(floor + monotonic)))
+        let now = self.earliest();
+        self.lock().unconfirmed.deduct(now, period)
     }
 
     /// The wall clock, unless the seed nodes contradict it or it is more than `lead_max` past the held time.

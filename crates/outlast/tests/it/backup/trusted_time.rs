@@ -71,7 +71,17 @@ fn a_node_that_starts_weeks_ahead_deletes_no_restore_point() {
     restart_at(&mut server, &scratch, &days(20));
     start(&server, "orders", "third");
     server.says("backup retention ran");
-    run(&server, &format!("hub restore orders --at {first} --as earlier --dry-run"));
+    let restore = format!("hub restore orders --at {first} --as earlier --dry-run");
+    run(&server, &restore);
+
+    // By now the log has the wrong time too.
+    restart_at(&mut server, &scratch, &days(20));
+    server.says("backup retention ran");
+    run(&server, &restore);
+
+    run(&server, "node confirm-clock --yes");
+    run(&server, "backup verify orders");
+    until_it_is(|| server.outlast(&words(&restore)).ended().success(), |is_kept| !is_kept);
 }
 
 #[test]
