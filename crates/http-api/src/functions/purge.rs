@@ -153,9 +153,11 @@ async fn purge_all(app: &App, hub: String, mut filter: Filter) -> Result<PurgeRe
 async fn reached(hub: &Hub, filter: &Filter, matches: Vec<Instance>) -> Result<Vec<Instance>, Problem> {
     let search = &filter.search(None);
     let kept = bulk::each(matches, |instance: Instance| async move {
-        let is_reached =
-            instance.parent.is_none() || hub.is_reached_by_purge(&parse_id(&instance.id)?, search).await?;
-        Ok::<_, Problem>(is_reached.then_some(instance))
+        if instance.parent.is_none() {
+            return Ok(Some(instance));
+        }
+        let Some(view) = hub.instance(&parse_id(&instance.id)?, false).await? else { return Ok(None) };
+        Ok::<_, Problem>(hub.is_reached_by_purge(&view, search).await?.then_some(instance))
     });
     Ok(kept.await?.into_iter().flatten().collect())
 }

@@ -206,9 +206,7 @@ impl Operation {
         {
             return Ok(false);
         }
-        Ok(self.action != BulkAction::Purge
-            || view.parent.is_none()
-            || scope.hub.is_reached_by_purge(&view.instance, scope.search).await?)
+        Ok(self.action != BulkAction::Purge || scope.hub.is_reached_by_purge(view, scope.search).await?)
     }
 
     async fn apply_to(&self, app: &App, scope: &Scope<'_>, target: Target) -> Result<Outcome, Problem> {

@@ -325,8 +325,7 @@ async fn reached(
         ..Search::by_status(|status, _| filter.statuses.contains(&status))
     };
     let ids = bulk::each(matches, |(_, view): (PartitionId, InstanceView)| async move {
-        let is_reached = view.parent.is_none() || hub.is_reached_by_purge(&view.instance, search).await?;
-        Ok::<_, Unavailable>(is_reached.then(|| view.instance.to_string()))
+        Ok::<_, Unavailable>(hub.is_reached_by_purge(&view, search).await?.then(|| view.instance.to_string()))
     });
     Ok(ids.await.map_err(|error| status::unavailable(&error))?.into_iter().flatten().collect())
 }

@@ -6,6 +6,7 @@ use engine::event::HistoryEvent;
 use engine::id::InstanceId;
 use engine::partition::purges::{PurgeRecord, RECORDED_SINCE};
 use engine::partition::search::Search;
+use engine::partition::view::InstanceView;
 use engine::time::Timestamp;
 use partition::messages::Unavailable;
 use partition::query;
@@ -19,9 +20,14 @@ const ANCESTORS_MAX: usize = 32;
 impl Hub {
     /// Whether a purge by filter reaches a match: every ancestor must match too, up to the root or to one that is gone
     /// or has continued as new. An ancestor that stays needs its descendants for a rewind or reset.
-    pub async fn is_reached_by_purge(&self, id: &InstanceId, search: &Search) -> Result<bool, Unavailable> {
-        let Some(mut child) = self.instance(id, false).await? else { return Ok(false) };
+    pub async fn is_reached_by_purge(
+        &self,
+        view: &InstanceView,
+        search: &Search,
+    ) -> Result<bool, Unavailable> {
+        let mut ancestor = None;
         for _ in 0..ANCESTORS_MAX {
+            let child = ancestor.as_ref().unwrap_or(view);
             let Some(step) = &child.parent else { return Ok(true) };
             let Ok(id) = InstanceId::parse(&step.instance) else { return Ok(true) };
             let Some(parent) = self.instance(&id, search.reads_values()).await? else { return Ok(true) };
@@ -31,7 +37,7 @@ impl Hub {
             if !search.matches(&parent) {
                 return Ok(false);
             }
-            child = parent;
+            ancestor = Some(parent);
         }
         Ok(false)
     }
