@@ -66,9 +66,7 @@ impl Selection {
         }
         self.consent.check(&plan)?;
         if request.action == BulkAction::Purge {
-            // A preview without a time limit returns the server's time, and no instance id starts with `@`.
-            let none = InstanceQuery { prefix: Some("@".to_owned()), ..InstanceQuery::default() };
-            let (hub, now) = (&global.hub, self::preview(none, &request, global).await?.0.created_before);
+            let (hub, now) = (&global.hub, Client::of(global).send(api::show_clock()).await?.value.now);
             global.hint(&format!(
                 "with a backup, this undoes it and all later purges: outlast instance restore --hub {hub} --purged-since {now}"
             ));
