@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The size of one budget. It matches the node's limit on bytes in flight to partitions.
 pub const BYTES_MAX: usize = 256 << 20;
-/// Requests up to this length are limited only by their number.
+/// Requests and gRPC responses up to this length are limited only by their number.
 pub const SHORT_BYTES_MAX: usize = 16 << 10;
 /// Idle timeout within a request. Clients send it immediately, and even a slow link delivers part of it.
 pub const IDLE_MAX: Duration = Duration::from_secs(30);

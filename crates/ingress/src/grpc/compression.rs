@@ -11,7 +11,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use super::status;
-use super::unary::SHORT_BYTES_MAX;
+use crate::arriving::SHORT_BYTES_MAX;
 
 /// Compressed bytes per step. They expand to at most about 1 MiB.
 pub(super) const STEP_BYTES: usize = 1 << 10;

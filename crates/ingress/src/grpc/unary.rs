@@ -23,12 +23,10 @@ use super::rpc::Rpc;
 use super::serve::{Options, Shared};
 use super::status;
 use super::workers::{FromWorker, dapr, invalid_utf8, message_limit};
-use crate::arriving::{self, Reservation};
+use crate::arriving::Reservation;
 
 /// Bytes before a message: whether it is compressed, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;
-/// Messages up to this length are limited only by their number, in both directions.
-pub(super) const SHORT_BYTES_MAX: usize = arriving::SHORT_BYTES_MAX;
 
 /// A request whose message was rejected.
 pub(super) struct Refused {

@@ -21,7 +21,7 @@ impl Hub {
         partition: PartitionId,
         selection: Selection,
     ) -> Result<ReadResult, Unavailable> {
-        if self.gateway.agreed().cluster_version() < COLLECTIONS_SINCE {
+        if self.cluster_version() < COLLECTIONS_SINCE {
             return Ok(ReadResult::default());
         }
         Ok(*self.query(partition, query::Collections(Box::new(selection.into()))).await?)

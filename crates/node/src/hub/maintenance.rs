@@ -29,7 +29,7 @@ impl Hub {
 
     /// A partition's freezes and archive progress, by a quorum read.
     pub async fn maintenance(&self, partition: PartitionId) -> Result<MaintenanceStatus, Unavailable> {
-        if self.gateway.agreed().cluster_version() < BACKUP_SINCE {
+        if self.cluster_version() < BACKUP_SINCE {
             return Ok(MaintenanceStatus::default());
         }
         Ok(*self.query(partition, query::Maintenance).await?)

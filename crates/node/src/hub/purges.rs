@@ -53,7 +53,7 @@ impl Hub {
     /// Up to `limit` purge records, newest first, optionally of one instance or entity.
     pub async fn purges(&self, id: Option<&InstanceId>, limit: u16) -> Result<Vec<PurgeRecord>, Unavailable> {
         let mut records = Vec::new();
-        if self.gateway.agreed().cluster_version() < RECORDED_SINCE {
+        if self.cluster_version() < RECORDED_SINCE {
             return Ok(records);
         }
         for partition in self.partition_ids() {

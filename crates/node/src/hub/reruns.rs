@@ -106,7 +106,7 @@ impl Hub {
         id: &InstanceId,
         command: &Rewind,
     ) -> Result<Option<Preview>, Unavailable> {
-        if self.gateway.agreed().cluster_version() < RESET_SINCE {
+        if self.cluster_version() < RESET_SINCE {
             return Ok(None);
         }
         let query = query::RewindPreview(Box::new(command.clone()));

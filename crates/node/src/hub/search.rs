@@ -38,7 +38,7 @@ impl Hub {
         after: Position,
         sizes: RangeInclusive<usize>,
     ) -> Result<NewestPage, Unavailable> {
-        if self.gateway.agreed().cluster_version() >= INDEX_SINCE {
+        if self.cluster_version() >= INDEX_SINCE {
             let search = Box::new(Search { newest_after: Some(after.clone()), ..search.clone() });
             let found = self
                 .query(partition, query::Search { search, after: None, limit: Some(*sizes.start()) })
@@ -76,7 +76,7 @@ impl Hub {
         after: Option<InstanceId>,
         limit: Option<usize>,
     ) -> Result<Matches, Unavailable> {
-        if self.gateway.agreed().cluster_version() < search.since() {
+        if self.cluster_version() < search.since() {
             let mut page = self.filter_locally(partition, search, after).await?;
             if let Some(limit) = limit.filter(|limit| *limit < page.instances.len()) {
                 page.instances.truncate(limit);

@@ -180,7 +180,7 @@ pub(super) fn check_turn(
     if sender.resends_events(&answer) {
         turn::carry_over_own_events(&mut answer.actions, token.instance.as_str(), started_at.into());
     }
-    let cluster_version = shared.node.gateway().agreed().cluster_version();
+    let cluster_version = hub.cluster_version();
     if answer.version.is_some() && cluster_version < PATCHES_SINCE {
         return Err(give_up(
             hub,
