@@ -28,7 +28,7 @@ pub(super) type Provider = (&'static str, fn() -> Result<PathBuf>);
 pub(super) const PYTHON: Provider = ("OUTLAST_PYTHON", sdks::python);
 const PROVIDERS: &[Provider] = &[
     PYTHON,
-    ("OUTLAST_NODE", sdks::node),
+    ("OUTLAST_NODE", || Ok(Tool::Node.find()?)),
     ("OUTLAST_NPM", sdks::javascript),
     ("OUTLAST_JAVA_CLASSES", java::install),
     ("OUTLAST_GO", go::build),

@@ -39,7 +39,7 @@ pub(super) fn run(tally: &mut Tally) -> Result<()> {
         .args(&["--no-build", "-maxCpuCount:1"])
         .env("OUTLAST_BINARY", build::binary("outlast")?)
         .env("OUTLAST_PYTHON", sdks::python()?)
-        .env("OUTLAST_NODE", sdks::node()?)
+        .env("OUTLAST_NODE", Tool::Node.find()?)
         .env("OUTLAST_NPM", sdks::javascript()?)
         .env("OUTLAST_STORES", sdks::stores()?);
     count(tally, tests)

@@ -31,7 +31,7 @@ pub(super) fn build() -> Result<PathBuf> {
         .env("CGO_ENABLED", "0")
         .directory(&root().join(SOURCES))
         .succeed()
-        .context("build the program for the Go SDK: it takes Go 1.19 or later, and a proxy for Go modules")?;
+        .context("build the program for the Go SDK: it takes Go 1.27 or later, and a proxy for Go modules")?;
     std::fs::write(noted, sources).context("note what is built")?;
     Ok(built)
 }

@@ -14,7 +14,7 @@ use crate::repository::{in_target, root};
 const SOURCES: &str = "crates/outlast/tests/sdk/java";
 const FETCH: &str = include_str!("jars.py");
 /// The programs are written in the language of this version.
-const VERSION_MIN: u32 = 17;
+const VERSION_MIN: u32 = 25;
 
 /// Returns the class path of the programs.
 pub(super) fn install() -> Result<PathBuf> {

@@ -4,6 +4,7 @@ use anyhow::Result;
 
 use super::sdks;
 use super::tally::Tally;
+use super::tools::Tool;
 use crate::process::program;
 use crate::repository::files;
 
@@ -25,7 +26,7 @@ pub(super) fn lint(tally: &mut Tally) -> Result<()> {
     let mut linted = files()?;
     linted
         .retain(|path| (path.ends_with(".js") || path.ends_with(".mjs")) && !EXEMPT.contains(&path.as_str()));
-    let (node, tools) = (sdks::node()?, sdks::browser_tools()?);
+    let (node, tools) = (Tool::Node.find()?, sdks::browser_tools()?);
     let tool = |script: &str| program(&node).args(&[tools.join("node_modules").join(script)]);
     let eslint = tool("eslint/bin/eslint.js")
         .args(&["--max-warnings=0", "--config=crates/outlast/tests/browser/eslint.config.mjs"])

@@ -81,7 +81,7 @@ pub(super) const EXTENDED: &[Section] = &[
     lint("tidy", "source rules", &[], tidy_rules),
     lint("format", "rustfmt", &[Rustfmt], format),
     lint("python", "ruff and mypy", &[Python], python::lint),
-    lint("javascript", "eslint and tsc", &[Python], javascript::lint),
+    lint("javascript", "eslint and tsc", &[Node], javascript::lint),
     lint("alerts", "the Prometheus alert rules", &[Promtool], alerts::run),
     lint("deploy", "the Helm chart and the dashboards", &[Helm, Promtool], deploy::run),
     // First, while the unit tests still compile at low priority: these tests need the most CPU time per second.
@@ -95,7 +95,7 @@ pub(super) const EXTENDED: &[Section] = &[
     test(
         "blackbox",
         "published SDKs, the browser, object stores and the other black-box tests",
-        &[Python, Java, Go, Chromium, Helm, Faketime],
+        &[Python, Node, Java, Go, Chromium, Helm, Faketime],
         Servers,
         Run::ByArea(blackbox::rest),
     ),
@@ -103,7 +103,7 @@ pub(super) const EXTENDED: &[Section] = &[
     test(
         "dotnet",
         "the .NET SDK and the Durable Functions storage provider",
-        &[Dotnet, Python],
+        &[Dotnet, Python, Node],
         Servers,
         Run::Whole(dotnet::run),
     ),

@@ -10,6 +10,7 @@ use crate::process::program;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tool {
     Python,
+    Node,
     Java,
     Go,
     Dotnet,
@@ -32,8 +33,9 @@ impl Tool {
     pub(super) fn find(self) -> Result<PathBuf, Missing> {
         let found = match self {
             Self::Python => {
-                runs("python3", &["-c", "import ensurepip, sys; sys.exit(sys.version_info < (3, 11))"])
+                runs("python3", &["-c", "import ensurepip, sys; sys.exit(sys.version_info < (3, 15))"])
             }
+            Self::Node => node(),
             Self::Java => on_path("javac").filter(|it| java::is_recent(it)),
             Self::Dotnet => on_path("dotnet").filter(|it| dotnet::has_recent_sdk(it)),
             Self::Go => runs("go", &["version"]),
@@ -54,10 +56,11 @@ impl Tool {
     /// How to provide it.
     pub(super) fn remedy(self) -> &'static str {
         match self {
-            Self::Python => "install Python 3.11 or later with its venv module (Debian: python3-venv)",
-            Self::Java => "install a JDK, version 17 or later (Debian: default-jdk-headless)",
+            Self::Python => "install Python 3.15 or later with its venv module",
+            Self::Node => "install Node.js 26 or later with npm",
+            Self::Java => "install a JDK, version 25 or later",
             Self::Dotnet => "install the .NET 10 SDK with the ASP.NET Core runtime",
-            Self::Go => "install Go 1.19 or later (Debian: golang-go)",
+            Self::Go => "install Go 1.27 or later",
             Self::Chromium => "install chromium, or name its executable in OUTLAST_CHROMIUM",
             Self::Helm => "install helm, or name its executable in OUTLAST_HELM",
             Self::Promtool => "install promtool (Debian: prometheus)",
@@ -92,6 +95,13 @@ fn on_path(name: &str) -> Option<PathBuf> {
 
 fn runs(name: &str, arguments: &[&str]) -> Option<PathBuf> {
     on_path(name).filter(|it| program(it).args(arguments).output().is_ok())
+}
+
+/// Asks Node.js for its executable: a version manager's wrapper may not work in the environment of a test.
+fn node() -> Option<PathBuf> {
+    let ask = "parseInt(process.versions.node) >= 26 ? process.execPath : process.exit(1)";
+    on_path("npm")?;
+    program("node").args(&["--print", ask]).output().ok().map(|path| path.trim().into())
 }
 
 /// Finds `libfaketime` under an installation prefix.
