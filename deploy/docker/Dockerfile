@@ -1,5 +1,5 @@
 # From the repository root: docker build -f deploy/docker/Dockerfile -t outlast:0.2.0 .
-FROM docker.io/library/rust:1.95.0-slim-bookworm AS build
+FROM docker.io/library/rust:1.100.1-slim-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \

@@ -7,8 +7,8 @@
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 use syn::{
-    Attribute, Error, FnArg, Ident, ImplItem, Item, ItemImpl, ItemTrait, Pat, Path, Receiver, ReturnType,
-    Signature, TraitItem, Type, Visibility, parse_quote,
+    Attribute, Error, FnArg, Ident, ImplItem, Item, ItemImpl, ItemTrait, Pat, Path, Receiver, ReceiverKind,
+    ReturnType, Signature, TraitItem, Type, Visibility, parse_quote,
 };
 
 use crate::function::{Inputs, owned, pattern, unraw};
@@ -29,7 +29,7 @@ pub(crate) fn expand(options: &Name, item: &Item) -> syn::Result<TokenStream> {
     match item {
         Item::Trait(item) => of_trait(options, item),
         Item::Impl(item) => match &item.trait_ {
-            Some((_, path, _)) => of_trait_for_state(options, item, path),
+            Some((path, _)) => of_trait_for_state(options, item, path),
             None => of_state(options, item),
         },
         other => Err(Error::new_spanned(other, "#[entity] requires a trait or an `impl` block")),
@@ -221,7 +221,7 @@ fn operation<'a>(
 }
 
 fn is_borrowed(receiver: &Receiver) -> bool {
-    receiver.reference.is_some()
+    matches!(receiver.kind, ReceiverKind::Reference(..))
 }
 
 fn is_context(ty: &Type) -> bool {

@@ -54,8 +54,7 @@ impl MaintenanceStatus {
     /// Since when acknowledged writes are not restorable; `None` if all are.
     pub fn exposed_since(&self) -> Option<Timestamp> {
         let progress = &self.state.progress;
-        let dropped =
-            Some(progress.at).filter(|_| progress.run > 0 && self.first_retained > progress.upto + 1);
+        let dropped = (progress.run > 0 && self.first_retained > progress.upto + 1).then_some(progress.at);
         progress.exposed_since.or(dropped).or(self.pending_since).map(Timestamp::from)
     }
 

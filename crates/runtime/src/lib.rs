@@ -4,6 +4,7 @@
 pub mod accept;
 pub mod auth;
 pub mod config;
+pub mod crypto;
 pub mod health;
 pub mod hex;
 pub mod observe;

@@ -89,10 +89,10 @@ impl History {
         }
         let is_same_cluster = head.cluster == next.cluster;
         match self.open_claim(claims) {
-            Some(claim) if !is_same_cluster && next.lineage > head.lineage => {
-                Some(if claim.by == LINK_CLAIMANT { Cause::Promoted } else { Cause::ClusterRestored })
-                    .filter(|_| started.seconds() + CLOCK_SKEW_SECONDS >= Timestamp::from(claim.at).seconds())
-            }
+            Some(claim) if !is_same_cluster && next.lineage > head.lineage => (started.seconds()
+                + CLOCK_SKEW_SECONDS
+                >= Timestamp::from(claim.at).seconds())
+            .then_some(if claim.by == LINK_CLAIMANT { Cause::Promoted } else { Cause::ClusterRestored }),
             Some(claim) if started >= Timestamp::from(claim.at) => None,
             _ if !is_same_cluster => None,
             _ if next.lineage > head.lineage => Some(Cause::Restored),

@@ -30,7 +30,7 @@ pub(super) type Http = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// Builds an HTTP client that trusts these CAs.
 pub(super) fn http(authorities: RootCertStore) -> Http {
-    let config = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+    let config = ClientConfig::builder_with_provider(runtime::crypto::provider())
         .with_safe_default_protocol_versions()
         .expect("the provider has all that TLS needs")
         .with_root_certificates(authorities)

@@ -27,7 +27,7 @@ pub(crate) fn name() -> String {
 /// Formats an RFC 3339 time with a `strftime` pattern. Other text is returned unchanged.
 pub(crate) fn show(at: &str, pattern: &str) -> String {
     let parsed = at.parse::<Timestamp>();
-    parsed.map_or_else(|_| at.to_owned(), |at| at.to_zoned(current()).strftime(pattern).to_string())
+    parsed.map_or_else(|_| at.to_owned(), |at| at.to_zoned_datetime(current()).strftime(pattern).to_string())
 }
 
 /// Converts the value of a `datetime-local` input to RFC 3339. `None` for any other text.

@@ -160,7 +160,7 @@ fn read(files: &config::Tls, disk: &dyn Disk) -> Result<Texts, String> {
 }
 
 fn offer(texts: &Texts, clock: &Arc<dyn Clock>) -> Result<Offered, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = runtime::crypto::provider();
     let builder =
         ServerConfig::builder_with_details(Arc::clone(&provider), Arc::new(Wall(Arc::clone(clock))))
             .with_safe_default_protocol_versions()

@@ -25,7 +25,7 @@ fn is_proxy(opening: &[u8]) -> Option<bool> {
     let (header, rest) = opening.get(PREFACE_BYTES..)?.split_first_chunk::<FRAME_HEADER_BYTES>()?;
     let settings = rest.get(..usize::from(u16::from_be_bytes([header[1], header[2]])))?;
     let value = |id: u16| {
-        let setting = settings.chunks_exact(6).find(|it| it.starts_with(&id.to_be_bytes()))?;
+        let setting = settings.as_chunks::<6>().0.iter().find(|it| it.starts_with(&id.to_be_bytes()))?;
         setting.last_chunk().copied().map(u32::from_be_bytes)
     };
     let is_nginx = value(HEADER_TABLE_SIZE) == Some(0) && value(INITIAL_WINDOW_SIZE) == Some(u32::MAX / 2);

@@ -43,7 +43,7 @@ impl Collector {
         if url.scheme_str() == Some("https") {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         }
-        let mut tls = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+        let mut tls = ClientConfig::builder_with_provider(runtime::crypto::provider())
             .with_safe_default_protocol_versions()
             .expect("the provider supports TLS 1.2 and 1.3")
             .with_root_certificates(roots)

@@ -149,11 +149,11 @@ impl Cron {
 
     /// The next second at which the clock matches.
     fn next_by_real_time(&self, after: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
-        let mut at = Timestamp::from_second(after.as_second() + 1).ok()?.to_zoned(zone.clone());
+        let mut at = Timestamp::from_second(after.as_second() + 1).ok()?.to_zoned_datetime(zone.clone());
         for _ in 0..STEPS_MAX {
             if !self.is_day(at.date()) {
                 let next = self.next_date(at.date())?.to_datetime(Time::midnight());
-                at = next.to_zoned(zone.clone()).ok()?;
+                at = next.to_zoned_datetime(zone.clone()).ok()?;
             } else if let Some(second) = self.seconds_left(at.time()).next() {
                 return at.timestamp().checked_add(i64::from(second - at.second()).seconds()).ok();
             } else {

@@ -136,6 +136,7 @@ pub(super) fn tls(authorities: Option<RootCertStore>) -> Arc<ClientConfig> {
         let _counts = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         roots
     });
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but aws-lc is a heavy C build")]
     let mut config = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
         .with_safe_default_protocol_versions()
         .expect("the provider has all that TLS needs")

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use base64_simd::STANDARD;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use jiff::Timestamp;
 use sha2::Sha256;
 

@@ -223,7 +223,7 @@ impl Joins {
             stream.shutdown().await
         };
         timeout(wait_max, answering).await.map_err(|_| HandshakeError::Late)?.map_err(tls::classify_error)?;
-        admitted.map(|(node, _)| Some(node).filter(|_| !is_node)).map_err(HandshakeError::Refused)
+        admitted.map(|(node, _)| (!is_node).then_some(node)).map_err(HandshakeError::Refused)
     }
 
     /// Reissues a certificate for the same key, unless the node was removed. The result is useless without

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use rustls::RootCertStore;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use x509_parser::prelude::{ASN1Time, X509Certificate, parse_x509_certificate};
@@ -29,7 +28,7 @@ pub(super) fn is_signed(
         return false;
     };
     let mut roots = RootCertStore::empty();
-    let algorithms = ring::default_provider().signature_verification_algorithms.all;
+    let algorithms = runtime::crypto::provider().signature_verification_algorithms.all;
     let at = UnixTime::since_unix_epoch(expiry);
     has_key(certificate, public_key)
         && roots.add(ca.clone().into_owned()).is_ok()

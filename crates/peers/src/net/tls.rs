@@ -11,7 +11,7 @@ use platform::Clock;
 use runtime::observe::{codes, rfc3339};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SigningKey};
@@ -47,7 +47,7 @@ impl TimeProvider for Wall {
 
 /// TLS for the listener. The presence of a client certificate is checked later, because joining nodes have none.
 pub(crate) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc<ServerConfig>, Unusable> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = runtime::crypto::provider();
     let roots = Arc::new(roots(&identity.ca)?);
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
         .allow_unauthenticated()
@@ -67,7 +67,7 @@ pub(crate) fn listening(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Ar
 
 /// TLS for a dialler.
 pub(super) fn dialling(identity: &Identity, clock: Arc<dyn Clock>) -> Result<Arc<ClientConfig>, Unusable> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = runtime::crypto::provider();
     let trust = Trust::Authority(roots(&identity.ca)?);
     let verifier = OfCluster { trust, algorithms: algorithms(&provider) };
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(Wall(clock)))
@@ -118,7 +118,7 @@ fn without_certificate(
     protocol: &[u8],
     clock: Arc<dyn Clock>,
 ) -> Result<Arc<ClientConfig>, Unusable> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = runtime::crypto::provider();
     let verifier = OfCluster { trust, algorithms: algorithms(&provider) };
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(Wall(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -149,7 +149,7 @@ impl CertificateResolver {
     fn of(identity: &Identity) -> Result<Self, Unusable> {
         let (shown, ca) = (identity.shown.clone(), identity.ca.clone());
         let chain = vec![shown.now(), ca.clone()];
-        let whole = CertifiedKey::from_der(chain, identity.key.clone_key(), &ring::default_provider());
+        let whole = CertifiedKey::from_der(chain, identity.key.clone_key(), &runtime::crypto::provider());
         let key = whole.map_err(Unusable::tls("use the node's certificate"))?.key;
         Ok(Self { shown, ca, key })
     }
@@ -237,8 +237,7 @@ impl ServerCertVerifier for OfCluster {
         // being valid for server authentication only.
         if matches!(self.trust, Trust::Fingerprint(_)) {
             let roots = Arc::new(self.trust.roots(intermediates)?.into_owned());
-            let of_nodes =
-                WebPkiClientVerifier::builder_with_provider(roots, Arc::new(ring::default_provider()));
+            let of_nodes = WebPkiClientVerifier::builder_with_provider(roots, runtime::crypto::provider());
             let of_nodes = of_nodes.build().map_err(|error| rustls::Error::General(error.to_string()))?;
             of_nodes.verify_client_cert(end_entity, intermediates, now)?;
         }
@@ -351,7 +350,7 @@ mod tests {
         let ca = der(authority.certificate_pem());
         let (shown, _) = authority.sign_for_clients(&["orders.example".to_owned()], NOW).unwrap();
         let trust = Trust::Fingerprint(Fingerprint::of(&ca));
-        let verifier = OfCluster { trust, algorithms: algorithms(&ring::default_provider()) };
+        let verifier = OfCluster { trust, algorithms: algorithms(&runtime::crypto::provider()) };
         let now = UnixTime::since_unix_epoch(NOW);
         assert!(verifier.verify_server_cert(&der(&shown), &[ca], &any_name(), &[], now).is_err());
     }

@@ -85,7 +85,7 @@ impl SlownessDetector {
 
     /// Polls once and returns whether the resource is slow.
     pub fn sample(&self) -> bool {
-        self.polls_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+        self.polls_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 }
 

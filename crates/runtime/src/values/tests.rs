@@ -107,7 +107,7 @@ fn all_spellings_of_a_random_time_agree() {
     for _ in 0..100 {
         let seconds = i64::try_from(random.below(4_000_000_000)).unwrap();
         let offset = jiff::tz::offset(i8::try_from(random.below(27)).unwrap() - 12);
-        let local = jiff::Timestamp::from_second(seconds).unwrap().to_zoned(offset.to_time_zone());
+        let local = jiff::Timestamp::from_second(seconds).unwrap().to_zoned_datetime(offset.to_time_zone());
         for format in ["%Y-%m-%dT%H:%M:%S%:z", "%Y/%m/%d %H:%M:%S %:z", "%a, %d %b %Y %H:%M:%S %z"] {
             let text = local.strftime(format).to_string();
             for text in [text.replace('+', " "), text] {

@@ -13,7 +13,6 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -37,7 +36,7 @@ pub fn connect(by_https: bool, idle_max: usize) -> Connections {
 
 /// Creates a pool that trusts these CAs.
 fn connections(authorities: RootCertStore, idle_max: usize) -> Connections {
-    let config = ClientConfig::builder_with_provider(ring::default_provider().into())
+    let config = ClientConfig::builder_with_provider(crate::crypto::provider())
         .with_safe_default_protocol_versions()
         .expect("the provider has all that TLS 1.2 and 1.3 need")
         .with_root_certificates(authorities)
@@ -161,7 +160,7 @@ mod tests {
     async fn receiver() -> (u16, CertificateDer<'static>) {
         let key = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
         let certificate = key.cert.der().clone();
-        let config = ServerConfig::builder_with_provider(ring::default_provider().into())
+        let config = ServerConfig::builder_with_provider(crate::crypto::provider())
             .with_safe_default_protocol_versions()
             .expect("versions")
             .with_no_client_auth()

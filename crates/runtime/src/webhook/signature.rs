@@ -4,7 +4,7 @@
 //! replay.
 
 use base64_simd::{STANDARD, STANDARD_NO_PAD};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
 /// The prefix of an encoded secret.

@@ -117,7 +117,7 @@ impl Guarded {
         let root = CertificateDer::from_pem_slice(self.authority.certificate_pem().as_bytes());
         let mut roots = rustls::RootCertStore::empty();
         roots.add(root.expect("a certificate")).expect("it is a CA certificate");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = runtime::crypto::provider();
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("it is known");

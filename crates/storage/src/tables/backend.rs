@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use platform::File;
 use platform::disk::is_device_error;
+use redb::BackendError;
 
 /// An open file for redb. Clones share the file.
 #[derive(Clone)]
@@ -49,7 +50,7 @@ impl Backend {
     /// Syncs all writes, and stops ignoring sync requests.
     pub(super) fn finish_draft(&self) -> io::Result<()> {
         self.is_draft.store(false, Ordering::Release);
-        redb::StorageBackend::sync_data(self)
+        Ok(redb::StorageBackend::sync_data(self)?)
     }
 
     /// A valid handle with which redb can reopen the file.
@@ -84,11 +85,11 @@ impl fmt::Debug for Backend {
 }
 
 impl redb::StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.file.len()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let _in_use = self.in_use()?;
         self.file.read_at(out, offset).map_err(|error| {
             if error.kind() == io::ErrorKind::UnexpectedEof {
@@ -101,29 +102,30 @@ impl redb::StorageBackend for Backend {
             } else {
                 error
             }
-        })
+        })?;
+        Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let _in_use = self.in_use()?;
-        self.file.set_len(len)
+        Ok(self.file.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         if self.is_draft.load(Ordering::Acquire) {
             return Ok(());
         }
         self.syncs.fetch_add(1, Ordering::Relaxed);
         if self.is_disposable {
-            return self.file.sync_data();
+            return Ok(self.file.sync_data()?);
         }
         // Fatal even for a full disk, because the contents after a failed sync are unknown.
-        self.file.sync_data().map_err(|error| io::Error::other(error.to_string()))
+        self.file.sync_data().map_err(|error| io::Error::other(error.to_string()).into())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let _in_use = self.in_use()?;
-        self.file.write_at(data, offset)
+        Ok(self.file.write_at(data, offset)?)
     }
 }
 

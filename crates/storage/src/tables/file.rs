@@ -117,7 +117,7 @@ impl Tables {
             let rows = transaction.open_table(ROWS)?;
             let mut found: Vec<(Bytes, Bytes)> = Vec::new();
             check_before(&rows, from)?;
-            for row in rows.range::<&[u8]>(from..)?.take(limit) {
+            for row in rows.range(from..)?.take(limit) {
                 let (key, stored) = row?;
                 let key = key.value();
                 in_order(found.last().map(|(last, _)| &last[..]), key)?;
@@ -481,7 +481,7 @@ fn value_of(
 ) -> Result<Option<Bytes>, TableError> {
     let Some(stored) = rows.get(key)? else {
         check_before(rows, key)?;
-        if let Some((after, stored)) = rows.range::<&[u8]>(key..)?.next().transpose()? {
+        if let Some((after, stored)) = rows.range(key..)?.next().transpose()? {
             in_order(Some(key), after.value())?;
             verified(after.value(), stored.value())?;
         }
@@ -493,7 +493,7 @@ fn value_of(
 
 /// Verifies the checksum and order of the row before `key`, since redb validates nothing during a search.
 fn check_before(rows: &ReadOnlyTable<&'static [u8], &'static [u8]>, key: &[u8]) -> Result<(), TableError> {
-    let Some((before, stored)) = rows.range::<&[u8]>(..key)?.next_back().transpose()? else { return Ok(()) };
+    let Some((before, stored)) = rows.range(..key)?.next_back().transpose()? else { return Ok(()) };
     in_order(Some(before.value()), key)?;
     verified(before.value(), stored.value()).map(drop)
 }
@@ -506,7 +506,7 @@ fn check_from(
 ) -> Result<Option<Vec<u8>>, TableError> {
     check_before(rows, from)?;
     let (mut next, mut bytes) = (from.to_vec(), 0);
-    for row in rows.range::<&[u8]>(from..)? {
+    for row in rows.range(from..)? {
         if bytes >= bytes_max {
             return Ok(Some(next));
         }

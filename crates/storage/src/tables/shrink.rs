@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
-use redb::{Database, ReadableDatabase as _};
+use redb::{CompactionMode, Database, ReadableDatabase as _};
 
 use super::file::{FACTS, TableError, Tables, read_table_meta};
 use crate::error::Error;
@@ -29,7 +29,7 @@ impl Tables {
         let Some(mut idle) = idle.and_then(Arc::into_inner) else { return Ok(()) };
         let shrunk = self.guarded(|| {
             if row_bytes(&idle)?.saturating_mul(PART) < len {
-                idle.compact()?;
+                idle.compact(CompactionMode::Balanced)?;
             }
             Ok(idle)
         });

@@ -58,7 +58,7 @@ impl Rows {
             let open = tables.database()?;
             let transaction = open.begin_read()?;
             let facts = read_table_meta(&transaction.open_table(FACTS)?)?;
-            Ok((open, transaction.open_table(ROWS)?.range_owned::<&[u8]>(..)?, facts))
+            Ok((open, transaction.open_table(ROWS)?.range_owned(..)?, facts))
         })?;
         Ok(Self { tables: Arc::clone(tables), rest: Some(rest), open, facts, read: TableMeta::default() })
     }

@@ -133,7 +133,7 @@ impl Api {
         let Type::Path(target) = &*block.self_ty else { return };
         let name = target.path.segments.last().map(|segment| &segment.ident);
         let Some(name) = name.filter(|name| self.types.contains(*name)) else { return };
-        if let Some((_, path, _)) = &block.trait_ {
+        if let Some((path, _)) = &block.trait_ {
             let implemented = path.segments.last();
             self.add(quote!(#name: impl #implemented));
         }
@@ -157,8 +157,12 @@ fn is_public(visibility: &Visibility) -> bool {
 fn signature(signature: &Signature) -> proc_macro2::TokenStream {
     let Signature { constness, asyncness, ident, generics, inputs, output, .. } = signature;
     let inputs = inputs.iter().map(|input| match input {
-        FnArg::Receiver(receiver) => &receiver.ty,
-        FnArg::Typed(parameter) => &parameter.ty,
+        FnArg::Receiver(receiver) => match &receiver.kind {
+            syn::ReceiverKind::Reference(_, lifetime, mutability) => quote!(&#lifetime #mutability Self),
+            syn::ReceiverKind::Typed(_, ty) => quote!(#ty),
+            _by_value => quote!(Self),
+        },
+        FnArg::Typed(syn::PatType { ty, .. }) => quote!(#ty),
     });
     let bounds = &generics.where_clause;
     quote!(#constness #asyncness fn #ident #generics(#(#inputs),*) #output #bounds)

@@ -422,7 +422,7 @@ impl State<'_> {
         self.configure_backup(&mut row, &backup);
         self.restored_lease(id, &command, adopted, None)?;
         let config = LinkConfig { cluster: self.meta.backup_cluster.clone(), lease_ms: *lease_ms };
-        self.store_with_link(&mut row, Some(config).filter(|_| !origin.attested))?;
+        self.store_with_link(&mut row, (!origin.attested).then_some(config))?;
         if origin.attested {
             self.add_pending_fence(link)?;
         }

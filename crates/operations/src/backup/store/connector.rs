@@ -41,7 +41,7 @@ impl Connector {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(options.duration("CONNECT_TIMEOUT")?.unwrap_or(CONNECT_TIMEOUT)));
-        let tls = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+        let tls = ClientConfig::builder_with_provider(runtime::crypto::provider())
             .with_safe_default_protocol_versions()
             .map_err(|why| why.to_string())?
             .with_root_certificates(authorities(options)?)
@@ -108,11 +108,11 @@ fn proxies(options: &Options) -> Result<Matcher, String> {
     let excluded = ["PROXY_EXCLUDES", "NO_PROXY"].map(|name| options.get(name).unwrap_or_default()).join(",");
     // `Matcher` applies the wildcard to names only.
     if excluded.split(',').any(|it| it.trim() == "*") {
-        return Ok(Matcher::builder().build());
+        return Matcher::builder().build_strict().map_err(|why| why.to_string());
     }
     let proxy = |own: &str| {
         let name = ["PROXY_URL", own].into_iter().find(|it| options.get(it).is_some()).unwrap_or("ALL_PROXY");
-        // `Matcher` would skip an invalid proxy and connect directly.
+        // `Matcher` would accept a SOCKS proxy, and its error does not name the variable.
         let url = options.parse(name, "a URL such as http://USER:PASSWORD@HOST:PORT", |text| {
             let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
             let url = url::Url::parse(&text).ok().filter(|it| matches!(it.scheme(), "http" | "https"))?;
@@ -120,7 +120,8 @@ fn proxies(options: &Options) -> Result<Matcher, String> {
         });
         url.map(Option::unwrap_or_default)
     };
-    Ok(Matcher::builder().http(proxy("HTTP_PROXY")?).https(proxy("HTTPS_PROXY")?).no(excluded).build())
+    let rules = Matcher::builder().http(proxy("HTTP_PROXY")?).https(proxy("HTTPS_PROXY")?).no(excluded);
+    rules.build_strict().map_err(|why| why.to_string())
 }
 
 impl Service<Uri> for Connector {

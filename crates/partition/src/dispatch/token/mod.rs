@@ -347,7 +347,7 @@ fn pack_hex(text: &str) -> Option<[u8; 16]> {
     let is_hex = digits.iter().fold(true, |all, byte| all & is_digit(*byte));
     let value = |byte: u8| (byte & 0xf).wrapping_add((byte >> 6).wrapping_mul(9));
     let mut packed = [0; 16];
-    for (packed, pair) in packed.iter_mut().zip(digits.chunks_exact(2)) {
+    for (packed, pair) in packed.iter_mut().zip(digits.as_chunks::<2>().0) {
         *packed = value(pair[0]) << 4 | value(pair[1]);
     }
     is_hex.then_some(packed)
@@ -355,7 +355,7 @@ fn pack_hex(text: &str) -> Option<[u8; 16]> {
 
 fn unpack_hex(packed: [u8; 16]) -> Option<String> {
     let mut digits = [0u8; 32];
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(packed) {
+    for (pair, byte) in digits.as_chunks_mut::<2>().0.iter_mut().zip(packed) {
         (pair[0], pair[1]) = (byte >> 4, byte & 0xf);
     }
     for digit in &mut digits {
