@@ -143,7 +143,7 @@ fn artifacts_are_verified_and_probes_restart_instances() {
         (scratch.join("").display().to_string(), given("OUTLAST_PYTHON").display().to_string());
     fs::write(scratch.join("run.sh"), "echo unpacked; exec sleep 600").unwrap();
     Program::start(Command::new("tar").args(words("czf app.tgz run.sh")).current_dir(&directory)).succeeded();
-    let hash = format!("{:x}", Sha256::digest(fs::read(scratch.join("app.tgz")).unwrap()));
+    let hash = runtime::hex::encode(&Sha256::digest(fs::read(scratch.join("app.tgz")).unwrap()));
     let serve = r#"exec "$0" -m http.server --bind 127.0.0.1 --directory "$1" "$OUTLAST_SERVICE_PORT""#;
     create(
         &server,

@@ -18,14 +18,13 @@ import urllib.request
 from collections.abc import Callable
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 DEADLINE = 120
 SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
-def until(what: str, look: Callable[[], T | None]) -> T:
+def until[T](what: str, look: Callable[[], T | None]) -> T:
     end, pause = time.monotonic() + DEADLINE, threading.Event()
     while not (found := look()):
         assert time.monotonic() < end, f"timed out: {what}"

@@ -25,7 +25,7 @@ def greet(_: task.OrchestrationContext, __: object) -> str:
     return RELEASE
 
 
-def waits(ctx: task.OrchestrationContext, _: object) -> Generator[task.Task[object], object, None]:
+def waits(ctx: task.OrchestrationContext, _: object) -> Generator[task.Task[object], object]:
     if RELEASE != "incompatible":
         ctx.create_timer(timedelta(days=1))
     yield ctx.wait_for_external_event("go")
@@ -43,13 +43,13 @@ def ship(_: task.ActivityContext, parcel: int) -> None:
         threading.Event().wait()
 
 
-def order(ctx: task.OrchestrationContext, _: object) -> Generator[object, object, None]:
+def order(ctx: task.OrchestrationContext, _: object) -> Generator[object, object]:
     policy = task.RetryPolicy(first_retry_interval=timedelta(hours=1), max_number_of_attempts=2)
     yield task.when_all([ctx.call_activity(charge, input=n, retry_policy=policy) for n in range(3)])
     yield ctx.call_activity(ship, input=1)
 
 
-def doomed(ctx: task.OrchestrationContext, _: object) -> Generator[object, object, None]:
+def doomed(ctx: task.OrchestrationContext, _: object) -> Generator[object, object]:
     policy = task.RetryPolicy(first_retry_interval=timedelta(seconds=0.5), max_number_of_attempts=1000)
     yield ctx.call_activity(ship, input=-1, retry_policy=policy)
 
