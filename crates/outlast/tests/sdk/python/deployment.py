@@ -20,13 +20,13 @@ import grpc  # type: ignore[import-untyped]
 import traced
 import yaml  # type: ignore[import-untyped]
 from otlp import Receiver, Span
-from pods import DEADLINE, Pod, T, until
+from pods import DEADLINE, Pod, until
 
 DEPLOY = Path(__file__).resolve().parents[5] / "deploy"
 API_KEY = "collector-key-1234"
 
 
-def across_elections(call: Callable[[], T]) -> T:
+def across_elections[T](call: Callable[[], T]) -> T:
     """Repeats a client call that has met a change of leader."""
 
     def attempt() -> list[T]:
