@@ -59,8 +59,8 @@ fn nodes_without_the_key_upload_no_plaintext_while_the_one_with_it_is_down() {
     cluster.nodes[2].settings = settings([key_file(&scratch.join("keys"), "a")]);
     cluster.start_again(2);
     until_it_is(|| cluster.nodes[2].log(), |log| log.contains("the cluster now encrypts its backups"));
-    for node in 0..2 {
-        wait_for_problem(cluster.nodes[node].server(), &json!("OL-6040"));
+    for node in &cluster.nodes[..2] {
+        wait_for_problem(node.server(), &json!("OL-6040"));
     }
     cluster.kill(2);
 
