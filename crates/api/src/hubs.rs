@@ -323,4 +323,8 @@ pub struct DeleteHubQuery {
     pub permanent: bool,
     /// The hub's name, repeated. Required with `final=true`.
     pub confirm: Option<String>,
+    /// Delete the hub even if its last writes cannot be uploaded to its backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[param(required = false)]
+    pub allow_incomplete_backup: bool,
 }

@@ -252,6 +252,7 @@ const STATUSES: &[(&Code, StatusCode)] = &[
     (&codes::BACKUP_KEY, StatusCode::CONFLICT),
     (&codes::BACKUP_UNENCRYPTED, StatusCode::CONFLICT),
     (&codes::HUBS_LEFT_OUT, StatusCode::CONFLICT),
+    (&codes::BACKUP_INCOMPLETE, StatusCode::CONFLICT),
     (&codes::BACKUP_STORE_DENIED, StatusCode::CONFLICT),
     (&codes::BACKUP_STORE_UNSUPPORTED, StatusCode::CONFLICT),
     (&codes::BACKUP_DAMAGED, StatusCode::CONFLICT),

@@ -73,9 +73,13 @@ async fn apply(
             if given == name { (layout.cluster_settings.version, steps) } else { (u64::MAX, Vec::new()) };
         let locations = backup::probe_locations(&app, &mut steps).await?;
         let departures = backup::departures(&layout, &steps);
+        let freezes = Box::pin(backup::upload_last_writes(&app, &layout, &steps)).await?;
         let steps = audited_commands(&by, &given, steps);
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
         let reply = Box::pin(app.node()?.apply_plan(plan)).await;
+        for freeze in freezes {
+            freeze.end().await;
+        }
         if !matches!(reply, Ok(Reply::Refused(_))) {
             for location in &locations {
                 app.backup()?.stores().activate_backup(location).await;

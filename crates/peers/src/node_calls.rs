@@ -37,6 +37,8 @@ pub enum Service {
     Workers = 64,
     /// The node's share of a hub's starts, failures and backlog.
     Trend = 65,
+    /// Answered until the node begins to shut down.
+    KeepsRunning = 99,
     /// A page of a sealed log, for a recovery.
     SealedLog = 100,
     /// What the node's replicas hold.

@@ -26,6 +26,7 @@ use ingress::calls::CallThreads;
 use ingress::grpc::{self, Phase};
 use node::catalog::credentials::Refresh;
 use node::cluster::{Place, watchdog};
+use node::hub::last_upload::IncompleteBackup;
 use node::lifecycle::background;
 use node::queued;
 use node::{Node, Platform, StartError};
@@ -66,11 +67,12 @@ pub struct Server {
     pub(crate) node: Arc<Node>,
     api: Arc<NodeApi>,
     agent: Arc<Agent>,
+    backup: Arc<BackupService>,
     addresses: Addresses,
     phase: watch::Sender<Phase>,
     /// They end by themselves once `phase` is `Stopped`.
     listeners: Supervisor,
-    /// Background tasks that run until the node has handed over its partitions.
+    /// Background tasks that run until the node has handed over its partitions and finished its uploads.
     tasks: Supervisor,
     /// Those of them that start new work, and so end before the drain.
     until_drain: Supervisor,
@@ -160,6 +162,7 @@ impl Server {
             node,
             api,
             agent,
+            backup,
             addresses,
             phase,
             listeners,
@@ -222,19 +225,41 @@ impl Server {
     }
 
     /// A timeout for [`Self::stop`], which blocks while the disk hangs. It allows two drain timeouts, for work and for
-    /// connections, plus several operations on a nearly stalled disk.
+    /// connections, plus the last upload and several operations on a nearly stalled disk.
     pub fn stops_within(&self) -> Duration {
         let config = self.node.config();
         // Hosted services get one more.
-        (2 + u32::from(config.hosting.enabled)) * config.node.drain_timeout + 6 * config.storage.stall_after
+        (2 + u32::from(config.hosting.enabled)) * config.node.drain_timeout
+            + 6 * config.storage.stall_after
+            + operations::backup::shutdown::wait_max(&self.node)
     }
 
     /// Disconnects workers, finishes calls in flight and stops. All acknowledged writes are on disk.
     pub fn stop(self) -> BoxFuture<'static, Result<(), storage::Error>> {
-        Box::pin(self.drain_and_stop())
+        Box::pin(async move {
+            self.drain().await;
+            self.close().await
+        })
     }
 
-    async fn drain_and_stop(self) -> Result<(), storage::Error> {
+    /// Like [`Self::stop`], for a node that may never start again. It finishes the backups that no other node
+    /// continues, and returns those that still lack acknowledged writes.
+    pub fn upload_and_stop(self) -> BoxFuture<'static, Result<Vec<IncompleteBackup>, storage::Error>> {
+        Box::pin(async move {
+            self.drain().await;
+            let (hubs, mut incomplete) = (self.backup.hubs_stopping_here().await, Vec::new());
+            if !hubs.is_empty() {
+                // gRPC calls are acknowledged until their connections close.
+                let patience = self.node.config().node.drain_timeout;
+                let _late = tokio::time::timeout(patience, self.listeners.finished()).await;
+                self.listeners.shut_down().await;
+                incomplete = self.backup.upload_before_stop(&hubs).await;
+            }
+            self.close().await.map(|()| incomplete)
+        })
+    }
+
+    async fn drain(&self) {
         self.agent.shut_down().await;
         self.api.drain();
         self.phase.send_replace(Phase::Draining);
@@ -253,6 +278,10 @@ impl Server {
         }
         self.node.hand_over().await;
         self.phase.send_replace(Phase::Stopped);
+    }
+
+    async fn close(self) -> Result<(), storage::Error> {
+        let patience = self.node.config().node.drain_timeout;
         self.tasks.cancel();
         let _late =
             tokio::time::timeout(patience, join(self.listeners.finished(), self.traces.finished())).await;
@@ -284,6 +313,7 @@ fn spawn_background(
     operations::faults::spawn(stores, grpc_urls(addresses), until_drain);
     operations::recovery::spawn(stores, until_drain);
     operations::upgrade::spawn(node, until_drain);
+    operations::backup::shutdown::spawn(node, until_drain);
     let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);
     operations::backup::spawn(backup, tasks, listens.unwrap_or_default());
 }

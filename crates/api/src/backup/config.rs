@@ -15,7 +15,7 @@ operations! {
     fn set_default_backup() -> BackupChange = PUT "/api/v1/backup", query: BackupDryRun, body: BackupSpec;
     /// Enables, changes or disables the backup of a task hub.
     fn set_backup(hub: &str) -> BackupChange =
-        PUT "/api/v1/hubs/{hub}/backup", query: BackupDryRun, body: BackupSpec;
+        PUT "/api/v1/hubs/{hub}/backup", query: BackupChangeQuery, body: BackupSpec;
     /// Lists the restorable ranges and gaps of a task hub.
     fn list_archives(hub: &str) -> ArchiveList = GET "/api/v1/hubs/{hub}/backup/archives", query: ArchiveQuery;
     /// Stops all writes and work of a task hub.
@@ -45,6 +45,18 @@ pub struct BackupSpec {
 pub struct BackupDryRun {
     /// Validate the request without changing anything or contacting the store.
     pub dry_run: bool,
+}
+
+/// Parameters of a change to a task hub's backup.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub struct BackupChangeQuery {
+    /// Validate the request without changing anything or contacting the store.
+    pub dry_run: bool,
+    /// Move or disable the backup even if the last writes cannot be uploaded to its current location.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_incomplete_backup: bool,
 }
 
 /// A configured backup location.
@@ -108,7 +120,7 @@ pub struct HubBackupStatus {
     /// Age of the oldest acknowledged write that is not restorable. Absent if unknown, or if nothing is restorable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rpo_ms: Option<u64>,
-    /// Why the hub is frozen: `manual`, `restored`, `restore-ID` or `superseded`.
+    /// Why the hub is frozen: `manual`, `restored`, `restore-ID`, `deleting` or `superseded`.
     pub freezes: Vec<String>,
     /// The most severe condition that needs attention.
     #[serde(skip_serializing_if = "Option::is_none")]

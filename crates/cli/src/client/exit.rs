@@ -12,6 +12,7 @@ pub(super) fn exit_of(status: StatusCode, code: &str) -> Exit {
         codes::CONFIRMATION_MISSING.id,
         codes::APPROVAL_MISSING.id,
         codes::BACKUP_UNENCRYPTED.id,
+        codes::BACKUP_INCOMPLETE.id,
         codes::REWIND_REPEATS_WORK.id,
         codes::FIRST_INPUT_GONE.id,
         codes::PREVIEW_OUTDATED.id,

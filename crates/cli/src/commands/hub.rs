@@ -79,6 +79,9 @@ pub(crate) enum Hub {
         /// Task hub name
         #[arg(value_name = "HUB")]
         name: String,
+        /// Delete it even if its last writes cannot be uploaded to its backup
+        #[arg(long)]
+        allow_incomplete_backup: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -318,17 +321,14 @@ impl Hub {
             Self::Restore(restore) => restore.run(global).await,
             Self::Freeze(freeze) => freeze.run(global).await,
             Self::Thaw(thaw) => thaw.run(global).await,
-            Self::Delete { name, consent } => {
+            Self::Delete { name, allow_incomplete_backup, consent } => {
                 consent.check(&format!("delete task hub {name:?} and stop its work"))?;
-                let deleted = client.send(api::delete_hub(&name, &api::DeleteHubQuery::default())).await?;
-                if let Document { value: Some(value), json } = deleted {
-                    let has_backup = value.backup.is_some();
+                let query = api::DeleteHubQuery { allow_incomplete_backup, ..Default::default() };
+                let client = client.waiting(super::backup::STORE_WAIT);
+                if let Document { value: Some(value), json } =
+                    client.send(api::delete_hub(&name, &query)).await?
+                {
                     output::show(&Document { value, json }, COLUMNS, global)?;
-                    if has_backup {
-                        global.hint(&format!(
-                            "its backup is paused and may lack the last writes; to include them, undelete it and run: outlast backup create {name}"
-                        ));
-                    }
                 }
                 global.hint(&format!("to undo: outlast hub undelete {name}"));
                 Ok(Exit::Done)
@@ -339,7 +339,10 @@ impl Hub {
             Self::Remove { name, confirm } => {
                 confirmed(&name, confirm.as_deref())?;
                 client
-                    .send(api::delete_hub(&name, &api::DeleteHubQuery { permanent: true, confirm }))
+                    .send(api::delete_hub(
+                        &name,
+                        &api::DeleteHubQuery { permanent: true, confirm, ..Default::default() },
+                    ))
                     .await?;
                 output::print_done(&json!({ "schema": 1, "name": name }), global)?;
                 global.hint(&format!("permanently removed task hub {name}"));

@@ -209,7 +209,7 @@ impl Run<'_> {
         self.measured.exposure = Some(safe..since);
         self.begin_outage(since, "permanently removing the scratch hub");
         cluster.send(api::delete_hub(hub, &DeleteHubQuery::default())).await?;
-        let removal = DeleteHubQuery { permanent: true, confirm: Some(hub.to_owned()) };
+        let removal = DeleteHubQuery { permanent: true, confirm: Some(hub.to_owned()), ..Default::default() };
         done_despite(&codes::HUB_NOT_FOUND, cluster.send(api::delete_hub(hub, &removal)).await)?;
         self.timeline.add("restoring it from the backup");
         let request = api::RestoreRequest {

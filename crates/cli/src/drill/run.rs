@@ -126,7 +126,7 @@ impl Run<'_> {
     async fn prepare_hub(&self) -> Result<(), Failed> {
         if let Some(store) = &self.plan.store {
             let backup = api::BackupSpec { to: store.clone(), keep_days: Some(1), ..Default::default() };
-            self.cluster.send(api::set_backup(self.hub, &api::BackupDryRun::default(), &backup)).await?;
+            self.cluster.send(api::set_backup(self.hub, &api::BackupChangeQuery::default(), &backup)).await?;
         }
         let marker = api::NewInstance {
             name: "fulfil-order".to_owned(),

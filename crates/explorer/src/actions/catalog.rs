@@ -565,7 +565,7 @@ fn enable_backup(hub: &str, form: &Params) -> Result<Call> {
     // An empty location would disable backup.
     let (to, allow_unencrypted) = (form.required("to")?.to_owned(), form.has("allow-unencrypted"));
     let location = api::BackupSpec { to, keep_days: None, allow_unencrypted };
-    Ok(api::set_backup(hub, &api::BackupDryRun::default(), &location).into())
+    Ok(api::set_backup(hub, &api::BackupChangeQuery::default(), &location).into())
 }
 
 fn plan_restore(hub: &str, form: &Params) -> Result<Call> {

@@ -1,12 +1,16 @@
 //! Sets backup locations, directly or as steps of a cluster specification.
 
-use api::{BackupChange, BackupDryRun, BackupLocation, BackupSpec, PlannedChange, SCHEMA, Specification};
+use api::{
+    BackupChange, BackupChangeQuery, BackupDryRun, BackupLocation, BackupSpec, PlannedChange, SCHEMA,
+    Specification,
+};
 use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::catalog::backup::{KEEP_DAYS, KEEP_DAYS_MAX, SetBackup};
 use engine::catalog::{AdminOp, Command, HubView};
 use node::HubError;
 use node::catalog::layout::Layout;
+use node::hub::last_upload::DeletionFreeze;
 use operations::admin::lookup::find_hub;
 use operations::admin::planner::Step;
 use operations::backup::{Location, PreparedBackup};
@@ -41,33 +45,34 @@ async fn set_default(
     Params(query): Params<BackupDryRun>,
     Json(spec): Json<BackupSpec>,
 ) -> Result<JsonBody<BackupChange>, Problem> {
-    Box::pin(change(&app, None, &spec, query.dry_run)).await.map(JsonBody)
+    let query = BackupChangeQuery { dry_run: query.dry_run, ..BackupChangeQuery::default() };
+    Box::pin(change(&app, None, &spec, query)).await.map(JsonBody)
 }
 
 /// Enables, changes or disables the backup of a task hub.
 ///
-/// The store is probed first. A new location starts a new archive.
+/// The store is probed first. A new location starts a new archive. The current one receives the last writes.
 #[route(
     put, path = "/api/v1/hubs/{hub}/backup",
     tag = "backup", operation_id = "setBackup",
-    params(("hub" = String, Path), BackupDryRun),
+    params(("hub" = String, Path), BackupChangeQuery),
     request_body = BackupSpec,
     responses((status = 200, body = BackupChange))
 )]
 async fn set(
     State(app): State<App>,
     HubPath(hub): HubPath,
-    Params(query): Params<BackupDryRun>,
+    Params(query): Params<BackupChangeQuery>,
     Json(spec): Json<BackupSpec>,
 ) -> Result<JsonBody<BackupChange>, Problem> {
-    Box::pin(change(&app, Some(hub), &spec, query.dry_run)).await.map(JsonBody)
+    Box::pin(change(&app, Some(hub), &spec, query)).await.map(JsonBody)
 }
 
 async fn change(
     app: &App,
     hub: Option<String>,
     spec: &BackupSpec,
-    dry_run: bool,
+    BackupChangeQuery { dry_run, allow_incomplete_backup }: BackupChangeQuery,
 ) -> Result<BackupChange, Problem> {
     app.allow(Action::Recover, Resource::Node)?;
     let (service, layout) = (app.backup()?, app.node()?.layout().await?);
@@ -89,6 +94,9 @@ async fn change(
             service.stores().encryption_danger(&layout).filter(|_| after.is_some()).map(str::to_owned),
         );
     } else {
+        if let Some(hub) = hub.as_ref().filter(|_| before.as_ref().is_some_and(|it| it.url != url)) {
+            service.node().upload_before_change(hub, allow_incomplete_backup).await?;
+        }
         warnings
             .extend(operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?);
         warnings.extend(service.stores().location_warning(&url).await);
@@ -220,6 +228,25 @@ pub(crate) async fn probe_locations(app: &App, steps: &mut [Step]) -> Result<Vec
         }
     }
     Ok(locations)
+}
+
+/// Uploads the last writes of the hubs that these steps delete, or whose backup they move or disable.
+pub(crate) async fn upload_last_writes(
+    app: &App,
+    layout: &Layout,
+    steps: &[Step],
+) -> Result<Vec<DeletionFreeze>, Problem> {
+    let (node, mut freezes) = (app.node()?, Vec::new());
+    for command in steps.iter().flat_map(|(_, commands)| commands) {
+        match command {
+            Command::DeleteHub(it) => freezes.push(node.upload_before_deletion(&it.name, false).await?),
+            Command::SetBackup(it) if find_hub(layout, &it.hub).is_ok_and(|hub| hub.backup.url != it.url) => {
+                node.upload_before_change(&it.hub, false).await?;
+            }
+            _ => {}
+        }
+    }
+    Ok(freezes)
 }
 
 /// The hubs whose backup these steps may move or disable, each with its current location.

@@ -21,7 +21,9 @@ use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 use runtime::values::time::Time;
 
-pub(super) use self::config::{departures, plan_specification, probe_locations, record_departures};
+pub(super) use self::config::{
+    departures, plan_specification, probe_locations, record_departures, upload_last_writes,
+};
 use super::App;
 use super::problem::Problem;
 use super::route_table::Route;

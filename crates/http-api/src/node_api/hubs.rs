@@ -72,9 +72,14 @@ impl NodeApi {
     }
 
     /// Soft-deletes a hub.
-    pub(crate) fn delete_hub(&self, name: String, by: String) -> Answer<'_, api::Hub> {
+    pub(crate) fn delete_hub(
+        &self,
+        name: String,
+        allow_incomplete_backup: bool,
+        by: String,
+    ) -> Answer<'_, api::Hub> {
         Box::pin(async move {
-            self.node()?.delete_hub(&name, &by).await?;
+            self.node()?.upload_and_delete_hub(&name, allow_incomplete_backup, &by).await?;
             self.shown(&name).await.map_err(Problem::after_change)
         })
     }

@@ -107,7 +107,8 @@ async fn delete(
     if !deletion.permanent {
         app.allow(Action::Administer, Resource::Hub(&name))?;
         refuse_standby(&app, &name).await?;
-        return Ok(JsonBody(app.api.delete_hub(name, by).await?).into_response());
+        let deleted = app.api.delete_hub(name, deletion.allow_incomplete_backup, by).await?;
+        return Ok(JsonBody(deleted).into_response());
     }
     app.allow(Action::Recover, Resource::Hub(&name))?;
     if deletion.confirm.as_deref() != Some(name.as_str()) {

@@ -61,6 +61,7 @@ async fn the_client_calls_the_router_in_process() {
         api::NewLeaseMove { to: Some("east".to_owned()), mode: api::MoveMode::DryRun, ..Default::default() };
     assert_eq!(call(&server, api::move_lease("orders", &dry_run)).await.to, "east");
     server.plain("DELETE", "/api/v1/hubs/orders").await;
-    let permanent = api::DeleteHubQuery { permanent: true, confirm: Some("orders".to_owned()) };
+    let permanent =
+        api::DeleteHubQuery { permanent: true, confirm: Some("orders".to_owned()), ..Default::default() };
     assert!(call(&server, api::delete_hub("orders", &permanent)).await.is_none());
 }

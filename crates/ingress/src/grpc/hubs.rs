@@ -42,7 +42,7 @@ pub(super) async fn create(
         Err(HubError::Exists(_) | HubError::Deleted(_)) if request.recreate_if_exists => {
             request_approval(node, name, by).await.map_err(|error| status::hub(&error))?;
             // Attempted even if the hub is already deleted, because this is the step that a locked cluster rejects.
-            match node.delete_hub(name, by).await {
+            match node.upload_and_delete_hub(name, false, by).await {
                 Ok(()) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
                 Err(error) => return Err(status::hub(&error)),
             }
@@ -98,7 +98,7 @@ pub(super) async fn delete(
 ) -> Result<proto::DeleteTaskHubResponse, Status> {
     let name = call.hub_name();
     call.authorize(Resource::Hub(name))?;
-    match call.shared.node.delete_hub(name, call.principal.name()).await {
+    match call.shared.node.upload_and_delete_hub(name, false, call.principal.name()).await {
         Ok(()) | Err(HubError::NotFound(_) | HubError::Deleted(_)) => Ok(proto::DeleteTaskHubResponse {}),
         Err(error) => Err(status::hub(&error)),
     }

@@ -8,6 +8,7 @@ pub(crate) mod collections;
 pub(crate) mod completions;
 pub(crate) mod descendants;
 pub(crate) mod feeds;
+pub mod last_upload;
 pub(crate) mod limits;
 pub(crate) mod locks;
 pub(crate) mod maintenance;

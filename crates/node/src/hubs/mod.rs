@@ -98,6 +98,9 @@ pub enum HubError {
     /// The catalog refused the change for a reason unrelated to the hub.
     #[error("{0}")]
     Barred(catalog::Refusal),
+    /// The change would end uploads while the backup lacks acknowledged writes.
+    #[error(transparent)]
+    BackupIncomplete(#[from] crate::hub::last_upload::IncompleteBackup),
     /// The catalog or a partition is unavailable.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),

@@ -8,7 +8,7 @@ use engine::catalog::backup::{Origin, RestoreJob};
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::catalog::{AdminOp, HubView};
 use engine::partition::maintenance::{
-    FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation, forked_archive,
+    FROZEN_DELETING, FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation, forked_archive,
 };
 use futures_util::future::BoxFuture;
 use node::Hub;
@@ -237,7 +237,7 @@ impl BackupService {
 /// The freeze of a restore may be cleared unless that restore is running. A recovered catalog may not know it at all.
 fn may_clear(reason: &str, jobs: &[RestoreJob]) -> bool {
     let has_ended = |id| !jobs.iter().any(|job| job.id == id && job.is_running());
-    [FROZEN_MANUALLY, FROZEN_RESTORED].contains(&reason)
+    [FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_DELETING].contains(&reason)
         || RestoreJob::frozen_by(reason).is_some_and(has_ended)
 }
 

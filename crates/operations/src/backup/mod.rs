@@ -33,6 +33,7 @@ mod replay;
 pub mod report;
 pub mod restore;
 mod setup;
+pub mod shutdown;
 mod sources;
 mod store;
 mod tasks;

@@ -107,9 +107,19 @@ async fn live(loaded: Loaded, data: &Path, binaries: &Binaries, is_quiet: bool) 
     drop(node);
     endpoints.remove(data);
     let timeout = server.stops_within();
+    // After an upgrade the node continues its own uploads, and after a failure it must not write more.
+    let is_final = matches!(outcome, Ok(Stopped::Exit(_)));
+    let stop = async move {
+        if is_final { server.upload_and_stop().await } else { server.stop().await.map(|()| Vec::new()) }
+    };
     tokio::select! {
         biased;
-        stopped = server.stop() => stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?,
+        stopped = stop => {
+            let incomplete = stopped.map_err(|error| trouble::at_the_end(&error.to_string()))?;
+            if !incomplete.is_empty() {
+                return Err(trouble::backups_incomplete(&incomplete));
+            }
+        }
         () = wait_for_signal(&mut interrupt, &mut terminate) => {
             print_in_background("second signal received, stopping immediately".to_owned());
             outcome = outcome.map(|_| Stopped::Exit(Exit::Done));

@@ -8,6 +8,7 @@ use std::time::Duration;
 use cli::endpoints::Endpoints;
 use cli::failed::{Exit, Failed};
 use node::StartError;
+use node::hub::last_upload::IncompleteBackup;
 use runtime::observe::codes::{self, Code};
 use server::Error;
 
@@ -78,6 +79,14 @@ pub(super) fn at_the_end(message: &str) -> Failed {
     Failed::new(Exit::Failure, &codes::LOG_POISONED, format!("shutdown failed: {message}"))
         .not_happened("no acknowledged write was lost")
         .next("restart the server: it recovers from disk, or reports why it cannot")
+}
+
+/// A graceful shutdown whose last upload failed.
+pub(super) fn backups_incomplete(backups: &[IncompleteBackup]) -> Failed {
+    let lacks = Vec::from_iter(backups.iter().map(ToString::to_string)).join("; ");
+    Failed::new(Exit::Failure, &codes::BACKUP_INCOMPLETE, format!("the server has stopped, but {lacks}"))
+        .not_happened("no acknowledged write was lost; keep the data directory")
+        .next("before you restore from this backup, start the node again and run `outlast backup create HUB`")
 }
 
 /// A graceful shutdown that timed out.

@@ -229,6 +229,14 @@ impl Cluster {
         self.nodes[node].stop();
     }
 
+    /// Sends SIGTERM to these nodes together, and returns their exit codes.
+    pub(crate) fn stop_together(&mut self, nodes: &[usize]) -> Vec<Option<i32>> {
+        let servers = nodes.iter().map(|it| self.nodes[*it].server.take().expect("the node runs"));
+        let mut servers = Vec::from_iter(servers);
+        servers.iter().for_each(|it| it.signal("TERM"));
+        servers.iter_mut().map(|it| it.ended().code()).collect()
+    }
+
     pub(crate) fn start_again(&mut self, node: usize) {
         self.nodes[node].start(&[]);
     }

@@ -85,6 +85,11 @@ impl Server {
     /// Stops the server gracefully and waits for its exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.program.signal("TERM");
+        self.ended()
+    }
+
+    /// Waits for it to exit.
+    pub(crate) fn ended(&mut self) -> ExitStatus {
         self.program.ended()
     }
 

@@ -110,7 +110,7 @@ pub const SETTINGS: &[Setting] = &[
         "node.drain_timeout",
         span(0, 10 * MINUTE),
         "10s",
-        "How long shutdown waits for requests and orchestration turns in flight. Unfinished work is redelivered after the restart; no acknowledged data is lost.",
+        "How long shutdown waits for requests and orchestration turns in flight. Unfinished work is redelivered after the restart; no acknowledged data is lost. The last upload of a backup may take as long again, and at least 10 s.",
     ),
     in_dev(
         setting(

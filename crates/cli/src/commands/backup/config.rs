@@ -12,7 +12,7 @@ use crate::failed::{Exit, Failed};
 use crate::output::{self, Column, Document, cell, column};
 
 /// Lets the server's own timeout report a slow store.
-pub(super) const STORE_WAIT: Duration = Duration::from_secs(300);
+pub(crate) const STORE_WAIT: Duration = Duration::from_secs(300);
 
 /// One hub, or the cluster default.
 #[derive(Debug, Args)]
@@ -30,13 +30,13 @@ impl Scope {
     async fn set(
         &self,
         spec: &api::BackupSpec,
-        dry_run: bool,
+        query: api::BackupChangeQuery,
         global: &Global,
     ) -> Result<Document<api::BackupChange>, Failed> {
-        let query = api::BackupDryRun { dry_run };
+        let dry_run = query.dry_run;
         let request = match &self.name {
             Some(hub) => api::set_backup(hub, &query, spec),
-            None => api::set_default_backup(&query, spec),
+            None => api::set_default_backup(&api::BackupDryRun { dry_run }, spec),
         };
         let change = Client::of(global).dry_if(dry_run).waiting(STORE_WAIT).send(request).await?;
         output::show(&change, COLUMNS, global)?;
@@ -81,6 +81,9 @@ pub(crate) struct Enable {
     /// Back up to a bucket although the nodes have no encryption key
     #[arg(long)]
     allow_unencrypted: bool,
+    /// Move the backup even if the last writes cannot be uploaded to its former location
+    #[arg(long, conflicts_with = "default")]
+    allow_incomplete_backup: bool,
     /// Validate the arguments without contacting the store or changing anything
     #[arg(long)]
     dry_run: bool,
@@ -90,7 +93,11 @@ impl Enable {
     pub(super) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let spec =
             api::BackupSpec { to: self.to, keep_days: self.keep, allow_unencrypted: self.allow_unencrypted };
-        let change = self.scope.set(&spec, self.dry_run, global).await?;
+        let query = api::BackupChangeQuery {
+            dry_run: self.dry_run,
+            allow_incomplete_backup: self.allow_incomplete_backup,
+        };
+        let change = self.scope.set(&spec, query, global).await?;
         change.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
         if !change.inherited_by.is_empty() {
             global.hint(&format!(
@@ -112,6 +119,9 @@ impl Enable {
 pub(crate) struct Disable {
     #[command(flatten)]
     scope: Scope,
+    /// Disable the backup even if the last writes cannot be uploaded to it
+    #[arg(long, conflicts_with = "default")]
+    allow_incomplete_backup: bool,
     /// Show the change without making it
     #[arg(long)]
     dry_run: bool,
@@ -129,7 +139,11 @@ impl Disable {
                 .map_or_else(|| "new task hubs".to_owned(), |hub| format!("task hub {hub:?}"));
             self.consent.check(&format!("stop backing up {what}"))?;
         }
-        self.scope.set(&api::BackupSpec::default(), self.dry_run, global).await?;
+        let query = api::BackupChangeQuery {
+            dry_run: self.dry_run,
+            allow_incomplete_backup: self.allow_incomplete_backup,
+        };
+        self.scope.set(&api::BackupSpec::default(), query, global).await?;
         if self.scope.default {
             global.hint("existing hubs keep their backup");
         }

@@ -12,6 +12,7 @@ mod status;
 use clap::Subcommand;
 use runtime::observe::codes;
 
+pub(super) use self::config::STORE_WAIT;
 use self::source::{Location, Source};
 use super::restore::jobs;
 use crate::args::{Form, Global};

@@ -113,7 +113,7 @@ impl Failover {
         let exit = finish(client, &started, global).await?;
         if without_store {
             global.hint(&format!(
-                "the hub has no backup until the store returns or you run: outlast backup enable {name} --to URL"
+                "the hub has no backup until the store returns or you run: outlast backup enable {name} --to URL --allow-incomplete-backup"
             ));
         }
         Ok(exit)

@@ -25,6 +25,8 @@ pub(crate) const MAINTENANCE: u8 = 0x60;
 
 /// Freeze reason of `hub freeze`.
 pub const FROZEN_MANUALLY: &str = "manual";
+/// Freeze reason of a hub between its last upload and its deletion.
+pub const FROZEN_DELETING: &str = "deleting";
 /// Freeze reason of a restored hub that has not run yet.
 pub const FROZEN_RESTORED: &str = "restored";
 /// Freeze reason of a hub that another cluster has taken over from its archive.

@@ -158,7 +158,7 @@ fn a_clone_without_a_backup_does_not_take_the_originals_later_requests_for_its_o
     copy(&server, &scratch, "clone");
     bucket.deny("clone", &[""]);
     let clone = start_on(&bucket, &scratch, "clone", &[]);
-    run(&clone, "backup disable orders --yes");
+    run(&clone, "backup disable orders --yes --allow-incomplete-backup");
     start(&server, "orders", "original");
     create(&server, "orders");
 

@@ -64,8 +64,10 @@ fn nodes_without_the_key_upload_no_plaintext_while_the_one_with_it_is_down() {
     }
     cluster.kill(2);
 
-    let (server, enable) =
-        (cluster.nodes[0].server(), format!("backup enable orders --to {}", file_url(&new)));
+    let (server, enable) = (
+        cluster.nodes[0].server(),
+        format!("backup enable orders --to {} --allow-incomplete-backup", file_url(&new)),
+    );
     start(server, "orders", SECRET);
     refused(server, "backup create orders", "OL-6040");
     refused(server, &enable, "n3 does not respond");
@@ -90,7 +92,8 @@ fn encryption_outlasts_the_key_records_and_the_setting_until_an_operator_ends_it
     refused(&server, "backup create orders --new-store", "OL-6040");
     assert!(!store.exists());
 
-    let enable = format!("backup enable orders --to {}", file_url(&scratch.join("new")));
+    let enable =
+        format!("backup enable orders --to {} --allow-incomplete-backup", file_url(&scratch.join("new")));
     assert!(
         run(&server, &format!("{enable} --dry-run"))["warnings"]
             .to_string()

@@ -36,7 +36,7 @@ fn a_standby_takes_over_without_the_store_and_fences_the_owner_when_it_returns()
     let receipt = run(&west, "link failover orders --without-store --yes");
     assert!(receipt["complete"] == false && receipt["lost"].is_null(), "{receipt}");
     start(&west, "orders", "later");
-    run(&west, &format!("backup enable orders --to {}", new.url()));
+    run(&west, &format!("backup enable orders --to {} --allow-incomplete-backup", new.url()));
     create(&west, "orders");
     west.kill_and_restart();
     let link = run(&west, "link status orders");
@@ -68,7 +68,7 @@ fn a_new_owner_keeps_the_hub_if_the_old_one_yields_before_its_fence_is_written()
     west.stop();
 
     run(&east, "link failover orders --without-store --yes");
-    run(&east, &format!("backup enable orders --to {}", third.url()));
+    run(&east, &format!("backup enable orders --to {} --allow-incomplete-backup", third.url()));
     let moved_to = run(&east, "backup create orders")["url"].clone();
     wait_for_departure(&east, &first.url(), moved_to.as_str().unwrap());
     east.stop();
@@ -97,7 +97,7 @@ fn a_link_follows_its_backup_and_an_owner_that_left_by_force_yields_to_a_takeove
     replicate(&east, &west, "moved");
 
     second.set("down");
-    let enable = format!("backup enable orders --to {}", third.url());
+    let enable = format!("backup enable orders --to {} --allow-incomplete-backup", third.url());
     refused(&east, &enable, "link delete orders --force");
     let output = east.outlast(&words("link delete orders --force --yes")).succeeded();
     assert!(output.contains("two owners"), "{output}");
@@ -128,7 +128,7 @@ fn a_pending_fence_travels_with_the_hub_until_it_is_written_or_dismissed() {
     run(&west, "link failover orders --without-store --yes");
     let forget = format!("link delete orders --forget-store {} --yes", old.url());
     refused(&west, &forget, "backup enable");
-    run(&west, &format!("backup enable orders --to {}", new.url()));
+    run(&west, &format!("backup enable orders --to {} --allow-incomplete-backup", new.url()));
     create(&west, "orders");
     assert_eq!(causes(&west), "promoted");
     run(&north, &format!("link create orders --from {}", new.url()));

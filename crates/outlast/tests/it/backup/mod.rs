@@ -9,6 +9,7 @@ mod disaster;
 mod encryption;
 mod expiry;
 mod history;
+mod last_upload;
 mod linked;
 mod linked_store_loss;
 mod locations;
@@ -32,6 +33,9 @@ use crate::server::{Server, Settings};
 /// Uploads, heartbeats and checkpoints come often, so that short tests span many of them.
 const FREQUENT: Settings =
     &[("OUTLAST_BACKUP__INTERVAL", "500ms"), ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s")];
+
+/// Uploads happen only on request.
+const SELDOM: Settings = &[("OUTLAST_BACKUP__INTERVAL", "10m")];
 
 fn settings(more: impl IntoIterator<Item = (&'static str, String)>) -> Settings {
     let more = more.into_iter().map(|(name, value)| (name, &*value.leak()));

@@ -175,9 +175,6 @@ fn a_replay_and_its_repeat_follow_a_backup_through_its_locations() {
     assert_eq!(field(&run(&server, "backup replay orders --yes")["commands"], "outcome"), ["present"]);
 }
 
-/// Uploads happen only on request.
-const SELDOM: Settings = &[("OUTLAST_BACKUP__INTERVAL", "10m")];
-
 #[test]
 fn a_move_uploads_the_last_requests_to_the_former_location() {
     let scratch = Scratch::new();
@@ -342,7 +339,7 @@ fn a_replay_is_incomplete_if_the_former_location_has_refused_the_last_requests()
     let (first, away) = (back_up(&server, 1, "s3://bucket"), file_url(&scratch.join("away")));
     bucket.deny("data", &["/log/"]);
     start(&server, "orders", "before");
-    run(&server, &format!("backup enable orders --to {away}"));
+    run(&server, &format!("backup enable orders --to {away} --allow-incomplete-backup"));
     start(&server, "orders", "after");
     create(&server, "orders");
     bucket.deny("data", &[]);

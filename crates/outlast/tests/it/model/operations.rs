@@ -38,11 +38,15 @@ impl World {
     }
 
     pub(super) fn enable_backup(&self) {
-        self.must("backup enable", &|it| it.send("PUT hubs/orders/backup", &json!({"to": self.url()})));
+        self.must("backup enable", &|it| {
+            it.send("PUT hubs/orders/backup?allow_incomplete_backup=true", &json!({"to": self.url()}))
+        });
     }
 
     pub(super) fn remove_hub(&self, hub: &str) {
-        self.must("hub delete", &|it| call_once(it, &format!("DELETE hubs/{hub}"), &Value::Null, 410));
+        self.must("hub delete", &|it| {
+            call_once(it, &format!("DELETE hubs/{hub}?allow_incomplete_backup=true"), &Value::Null, 410)
+        });
         let request = format!("DELETE hubs/{hub}?final=true&confirm={hub}");
         self.must("hub delete --final", &|it| call_once(it, &request, &Value::Null, 404));
     }

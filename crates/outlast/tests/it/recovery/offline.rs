@@ -350,7 +350,7 @@ fn a_survivor_whose_only_known_store_is_lost_says_so_and_restores_from_the_new_o
 
     run(north, &format!("hub restore orders --from {new} --replace --no-preview --yes"));
     run(north, "hub thaw orders --yes --accept-single-copy");
-    run(north, &format!("backup enable orders --to {new}"));
+    run(north, &format!("backup enable orders --to {new} --allow-incomplete-backup"));
     start(north, "orders", "later");
     run(north, "backup create orders");
     assert_eq!(instances(north, "orders"), ["kept", "later", "moved"]);

@@ -96,4 +96,9 @@ super::codes! { LINK_CODES
         "Nothing was changed."
         "If a data directory survives, use `outlast cluster recover` instead. Otherwise name each of these hubs with `--skip`."
     }
+    Error BACKUP_INCOMPLETE "OL-6262" "backup lacks the last writes" {
+        "A task hub was to be deleted, its backup was to be moved or disabled, or its node was stopped, and the rest of its log could not be uploaded."
+        "A command has changed nothing. A node has stopped with all its data, and uploads the rest when it starts again. Until then a restore lacks those writes."
+        "Fix the cause and repeat the command. If the store is lost, add `--allow-incomplete-backup` to `outlast hub delete`, `outlast backup enable` or `outlast backup disable`."
+    }
 }

@@ -1,0 +1,258 @@
+//! The step that precedes the end of a hub's uploads: a shutdown, a deletion, or disabling or moving its backup.
+//!
+//! The partition leaders upload as usual; barriers only make them start now. The verdict comes from the recorded
+//! progress, so a store that is down fails the step only if it lacks something.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::catalog::HubView;
+use engine::id::PartitionId;
+use engine::partition::maintenance::{Barrier, FROZEN_DELETING, FROZEN_RESTORED, Operation};
+use futures_util::future::{BoxFuture, join_all};
+use partition::core::Partition;
+use partition::maintenance::MaintenanceStatus;
+use runtime::observe::codes;
+use tokio::time::{sleep, timeout};
+
+use crate::{Hub, HubError, Node};
+
+/// How long a command waits for the upload.
+const COMMAND_WAIT: Duration = Duration::from_secs(30);
+/// The same if it proceeds in any case.
+const WAIVED_WAIT: Duration = Duration::from_secs(5);
+/// How long a quorum read may take. It covers an election.
+pub const STATUS_WAIT: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(50);
+
+/// What counts as the state of a partition whose leader does not respond.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WithoutQuorum {
+    /// Its backup may lack anything.
+    Unknown,
+    /// That of this node's replica, because a node that stops answers only for what it holds.
+    LocalReplica,
+}
+
+/// How a last upload has succeeded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LastUpload {
+    /// The store had every write already.
+    Unnecessary,
+    /// It has every write now that was acknowledged before the step began.
+    Done,
+}
+
+/// What a backup lacks after a failed last upload, and why.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the backup of task hub {hub:?} in {url} {lacks}: {cause}")]
+pub struct IncompleteBackup {
+    hub: String,
+    url: String,
+    lacks: String,
+    cause: String,
+}
+
+fn has_snapshot(view: &HubView, status: &MaintenanceStatus) -> bool {
+    status.state.config.archive == view.backup.archive && status.state.progress.has_snapshot()
+}
+
+/// Whether the hub's archive can restore a partition's writes through `index`.
+fn is_restorable(view: &HubView, status: &MaintenanceStatus, index: u64) -> bool {
+    // A restored hub has no writes of its own before its first thaw.
+    status.state.freezes.iter().any(|it| it == FROZEN_RESTORED)
+        || (has_snapshot(view, status)
+            && (status.exposed_since().is_none() || status.state.progress.upto >= index))
+}
+
+/// A partition whose archive lacks writes, with its status if that is known.
+type Behind = (PartitionId, Option<MaintenanceStatus>);
+
+fn describe(view: &HubView, behind: &[Behind]) -> String {
+    let known = || behind.iter().filter_map(|it| it.1.as_ref());
+    if known().any(|it| it.state.config.archive != view.backup.archive || it.state.progress.snapshot == 0) {
+        return "has no restore point yet".to_owned();
+    }
+    let (count, all) = (behind.len(), view.partitions);
+    match known().filter_map(MaintenanceStatus::exposed_since).min() {
+        Some(since) => {
+            format!("lacks the writes since {} in {count} of {all} partitions", archive::show_time(since))
+        }
+        None => format!("may lack writes in {count} of {all} partitions"),
+    }
+}
+
+impl Hub {
+    /// Uploads everything that the hub has acknowledged so far. It takes at most `within` and twice [`STATUS_WAIT`].
+    pub fn upload_rest<'a>(
+        &'a self,
+        view: &'a HubView,
+        within: Duration,
+        fallback: WithoutQuorum,
+    ) -> BoxFuture<'a, Result<LastUpload, IncompleteBackup>> {
+        Box::pin(async move {
+            let mut behind =
+                self.still_behind(view, self.partition_ids().map(|it| (it, None)), fallback).await;
+            if behind.is_empty() {
+                return Ok(LastUpload::Unnecessary);
+            }
+            let upload = async {
+                self.upload_through_barrier(view).await?;
+                // Those entries and the snapshots may depend on later entries of other partitions.
+                self.upload_through_barrier(view).await
+            };
+            let cause = match timeout(within, upload).await {
+                Ok(Ok(())) => return Ok(LastUpload::Done),
+                Ok(Err(cause)) => cause,
+                Err(_) => format!("the store or a quorum of its replicas did not respond within {within:?}"),
+            };
+            behind = self.still_behind(view, behind.into_iter(), fallback).await;
+            if behind.is_empty() {
+                return Ok(LastUpload::Done);
+            }
+            let (hub, url) = (view.name.clone(), view.backup.url.clone());
+            Err(IncompleteBackup { hub, url, lacks: describe(view, &behind), cause })
+        })
+    }
+
+    /// The partitions whose archive lacks a command of the given status, or without one, of the current status.
+    async fn still_behind(
+        &self,
+        view: &HubView,
+        partitions: impl Iterator<Item = Behind>,
+        fallback: WithoutQuorum,
+    ) -> Vec<Behind> {
+        let check = |(partition, earlier): Behind| async move {
+            let status = match (timeout(STATUS_WAIT, self.maintenance(partition)).await, fallback) {
+                (Ok(Ok(status)), _) => status,
+                (_, WithoutQuorum::Unknown) => return Some((partition, None)),
+                // A witness, and a replica that has seen no commit since it started, have no configuration.
+                (_, WithoutQuorum::LocalReplica) => {
+                    let local = self.visit(partition, Partition::maintenance_status).await;
+                    local.ok().filter(|it| it.state.config.generation > 0)?
+                }
+            };
+            let index = earlier.map_or(status.last_command, |it| it.last_command);
+            (!is_restorable(view, &status, index)).then_some((partition, Some(status)))
+        };
+        let checks = Vec::from_iter(partitions.map(check));
+        join_all(checks).await.into_iter().flatten().collect()
+    }
+
+    /// Waits out changes of leadership. Fails with the cause that a leader has recorded.
+    async fn upload_through_barrier(&self, view: &HubView) -> Result<(), String> {
+        while self.maintain_all(&Operation::Barrier(Barrier::default())).await.is_err() {
+            sleep(POLL).await;
+        }
+        for partition in self.partition_ids() {
+            let mut barrier = None;
+            loop {
+                if let Ok(status) = self.maintenance(partition).await {
+                    let (state, index) = (&status.state, *barrier.get_or_insert(status.state.barrier));
+                    if is_restorable(view, &status, index) {
+                        break;
+                    }
+                    if state.progress.is_forked || state.is_contested() {
+                        return Err(codes::BACKUP_FORKED.title.to_owned());
+                    }
+                    if state.progress.failed_barrier >= index && !state.progress.error.is_empty() {
+                        return Err(status.state.progress.error);
+                    }
+                }
+                sleep(POLL).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Keeps a hub frozen from its last upload until its deletion has succeeded or failed.
+#[derive(Debug, Default)]
+#[must_use]
+pub struct DeletionFreeze(Option<Arc<Hub>>);
+
+impl DeletionFreeze {
+    /// Thaws the hub, also a deleted one, so that it runs if it is undeleted. If that fails, `hub thaw` does it.
+    pub async fn end(mut self) {
+        if let Some(hub) = self.0.take() {
+            thaw(hub).await;
+        }
+    }
+}
+
+impl Drop for DeletionFreeze {
+    fn drop(&mut self) {
+        if let (Some(hub), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
+            runtime.spawn(thaw(hub));
+        }
+    }
+}
+
+async fn thaw(hub: Arc<Hub>) {
+    drop(timeout(STATUS_WAIT, hub.maintain_all(&Operation::Thaw(FROZEN_DELETING.to_owned()))).await);
+}
+
+impl Node {
+    /// Uploads the rest of a hub's log before its backup is moved or disabled.
+    pub fn upload_before_change<'a>(
+        &'a self,
+        name: &'a str,
+        allow_incomplete: bool,
+    ) -> BoxFuture<'a, Result<LastUpload, HubError>> {
+        Box::pin(async move {
+            // The catalog refuses to delete a linked hub or to disable its backup, and its link carries out a move.
+            let has_backup = |it: &HubView| {
+                it.deleted.is_none() && it.drill == 0 && it.backup.is_enabled() && it.backup.link.is_none()
+            };
+            if !self.catalog.hubs().await?.iter().any(|it| it.name == name && has_backup(it)) {
+                return Ok(LastUpload::Unnecessary);
+            }
+            let within = if allow_incomplete { WAIVED_WAIT } else { COMMAND_WAIT };
+            let upload = async {
+                let (view, hub) = self.current_hub(name).await?;
+                Ok(hub.upload_rest(&view, within, WithoutQuorum::Unknown).await?)
+            };
+            match upload.await {
+                Err(why) if allow_incomplete => {
+                    tracing::warn!(code = codes::BACKUP_INCOMPLETE.id, %why, "a backup ends incomplete");
+                    Ok(LastUpload::Unnecessary)
+                }
+                outcome => outcome,
+            }
+        })
+    }
+
+    /// Uploads the rest of a hub's log before its deletion. A hub with recent writes is then frozen, and uploads what
+    /// it has accepted meanwhile. The first pass keeps a store that is down from stopping the hub.
+    pub fn upload_before_deletion<'a>(
+        &'a self,
+        name: &'a str,
+        allow_incomplete: bool,
+    ) -> BoxFuture<'a, Result<DeletionFreeze, HubError>> {
+        Box::pin(async move {
+            if self.upload_before_change(name, allow_incomplete).await? == LastUpload::Unnecessary {
+                return Ok(DeletionFreeze::default());
+            }
+            let (_, hub) = self.current_hub(name).await?;
+            let freeze = DeletionFreeze(Some(Arc::clone(&hub)));
+            hub.maintain_all(&Operation::Freeze(FROZEN_DELETING.to_owned())).await?;
+            self.upload_before_change(name, allow_incomplete).await?;
+            Ok(freeze)
+        })
+    }
+
+    /// [`Self::delete_hub`] after [`Self::upload_before_deletion`].
+    pub fn upload_and_delete_hub<'a>(
+        self: &'a Arc<Self>,
+        name: &'a str,
+        allow_incomplete: bool,
+        by: &'a str,
+    ) -> BoxFuture<'a, Result<(), HubError>> {
+        Box::pin(async move {
+            let freeze = self.upload_before_deletion(name, allow_incomplete).await?;
+            let deleted = self.delete_hub(name, by).await;
+            freeze.end().await;
+            deleted
+        })
+    }
+}
