@@ -99,7 +99,8 @@ impl Bucket {
     /// The backup ids of the clusters that have a snapshot.
     pub async fn catalog_clusters(&self) -> Result<BTreeSet<String>, Error> {
         let listed = self.list("catalogs").await?;
-        Ok(listed.iter().filter_map(|it| Some(it.name.split_once('-')?.0.to_owned())).collect())
+        let names = listed.iter().filter_map(|it| it.name.split_once('-'));
+        Ok(names.filter(|it| parse_index(it.1).is_some()).map(|it| it.0.to_owned()).collect())
     }
 
     /// A cluster's catalog at a time, or its newest one.

@@ -104,10 +104,10 @@ impl Bucket {
         self.store.create(path, frame::seal(path, self.cluster_version, &object.encode_to_vec())).await
     }
 
-    /// A sorted listing without the hidden files that file managers and sync tools leave in directories.
-    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Listed>, Error> {
+    /// A sorted listing without foreign files, such as `desktop.ini` or the `NAME (1)` that a sync tool leaves.
+    pub async fn list(&self, folder: &str) -> Result<Vec<Listed>, Error> {
         let mut listed = self.store.list(folder, "").await?;
-        listed.retain(|object| !object.name.starts_with('.'));
+        listed.retain(|object| is_object_name(&object.name));
         Ok(listed)
     }
 
@@ -117,9 +117,10 @@ impl Bucket {
         Ok(listed.iter().filter_map(|object| Some((parse_index(&object.name)?, object.bytes))).collect())
     }
 
-    /// The ids of all archives.
+    /// The ids of all archives, which are hexadecimal.
     pub async fn archive_ids(&self) -> Result<Vec<String>, Error> {
-        Ok(self.list("archives").await?.into_iter().map(|object| object.name).collect())
+        let names = self.list("archives").await?.into_iter().map(|object| object.name);
+        Ok(names.filter(|name| name.bytes().all(|it| it.is_ascii_hexdigit())).collect())
     }
 
     /// Opens an archive by its id.
@@ -157,6 +158,11 @@ impl Bucket {
         }
         if known.as_ref() == Some(&descriptor) { Ok(()) } else { self.put(&path, &descriptor).await }
     }
+}
+
+/// Whether Outlast could have given an object this name. Each reader also checks the form that its folder uses.
+fn is_object_name(name: &str) -> bool {
+    name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-' || it == b'_')
 }
 
 /// The upper bound keeps index arithmetic from overflowing on a foreign name.
@@ -218,7 +224,7 @@ impl Archive {
     /// Whether the store holds this archive, even if it has lost the descriptor.
     pub async fn exists(&self) -> Result<bool, Error> {
         Ok(self.bucket.store.exists(&format!("archives/{}", self.id)).await?
-            || !self.bucket.list(&self.partition_path(0, "snapshots")).await?.is_empty())
+            || !self.bucket.list_indexes(&self.partition_path(0, "snapshots")).await?.is_empty())
     }
 
     /// A corrupt head counts as none, which only shortens the range of restore points.
@@ -239,7 +245,11 @@ impl Archive {
                 Some(Timestamp::new(seconds.parse().ok()?, nanos.parse().ok()?))
             });
             let time = match named {
-                None => self.bucket.find::<Moment>(&path).await?.map(Timestamp::from),
+                None => match self.bucket.find::<Moment>(&path).await {
+                    // A foreign file.
+                    Err(Error::Corrupt { .. }) => None,
+                    found => found?.map(Timestamp::from),
+                },
                 named => named,
             };
             times.extend(time.map(|time| (time, path)));

@@ -212,7 +212,7 @@ pub async fn mark_forked(archive: &Archive, at: Timestamp) -> Result<(), Error> 
 
 /// Whether any writer has [found a fork](mark_forked). All writers must then stop.
 pub async fn is_forked(archive: &Archive) -> Result<bool, Error> {
-    Ok(!archive.bucket.list(&archive.path("forks")).await?.is_empty())
+    Ok(!archive.times("forks").await?.is_empty())
 }
 
 /// Extends an idle partition's restore points to the time of a quorum read.

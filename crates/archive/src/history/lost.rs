@@ -15,7 +15,7 @@ const LINEAGES_MAX: usize = 256;
 async fn has_data(archive: &Archive, partition: u32) -> Result<bool, Error> {
     let store = &archive.bucket.store;
     Ok(store.exists(&archive.partition_path(partition, "head")).await?
-        || !store.list_page(&archive.partition_path(partition, "snapshots"), "").await?.objects.is_empty())
+        || !archive.bucket.list_indexes(&archive.partition_path(partition, "snapshots")).await?.is_empty())
 }
 
 /// An archive without its descriptor, in the first of the `lineages` that has data. Otherwise it has no partitions.

@@ -48,7 +48,7 @@ fn append(store: &Arc<MemoryStore>, mut history: History, archive: &str, cause: 
 fn released() -> Arc<MemoryStore> {
     let store = MemoryStore::with(Objects::new());
     for (id, lineage, second) in
-        [("a1", 1, 10), ("a2", 2, 20), ("x1", 18, 25), ("b1", 18, 30), ("c1", 34, 40)]
+        [("a1", 1, 10), ("a2", 2, 20), ("e1", 18, 25), ("b1", 18, 30), ("c1", 34, 40)]
     {
         describe(&store, id, lineage, second);
     }
@@ -110,7 +110,7 @@ fn only_claims_connect_the_released_archives_of_different_clusters() {
     let store = released();
     let history = load(&store, "a1");
     assert_eq!(show(&history), "a1 enabled, a2 restored, b1 promoted, c1 cluster-restored");
-    assert_eq!(show(&load(&store, "x1")), "x1 enabled");
+    assert_eq!(show(&load(&store, "e1")), "e1 enabled");
     let live = [5, 20, 39].map(|second| history.at(time(second)).map(|it| it.archive.as_str()));
     assert_eq!(live, [None, Some("a2"), Some("b1")]);
     assert!(history.is_taken_over_since("a2") && !history.is_taken_over_since("c1"));

@@ -208,7 +208,7 @@ impl Recovered {
         bucket: &Bucket,
         cluster: &str,
     ) -> Result<Option<CatalogSnapshot>, archive::Error> {
-        let moved = bucket.store.list("lost-catalogs", "").await?;
+        let moved = bucket.list("lost-catalogs").await?;
         let newest = moved.into_iter().map(|it| it.name).filter(|it| it.starts_with(&self.plan)).max();
         if let Some(name) = newest {
             return bucket.find(&format!("lost-catalogs/{name}")).await;

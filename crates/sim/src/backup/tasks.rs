@@ -67,7 +67,7 @@ impl Run {
     pub(crate) fn new(world: World, random: SimEntropy) -> Self {
         let store = Arc::new(SimStore::new(random.below(u64::MAX)));
         let bucket = Bucket { store: store.clone(), cluster_version: engine::catalog::CLUSTER_VERSION };
-        let archive = Archive::new(bucket, "source".to_owned(), 1, world.setup.partitions);
+        let archive = Archive::new(bucket, "a1b2c3".to_owned(), 1, world.setup.partitions);
         Self {
             world: RefCell::new(world),
             store,

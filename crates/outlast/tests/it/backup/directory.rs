@@ -104,6 +104,39 @@ fn the_printed_remedy_replaces_a_lost_directory() {
     assert_eq!(restored(&store), ["first"]);
 }
 
+/// Adds files to a folder and to all folders in it, as file managers, sync tools and people do.
+fn add_foreign_files(folder: &Path) {
+    for path in Vec::from_iter(std::fs::read_dir(folder).unwrap().map(|it| it.unwrap().path())) {
+        if path.is_dir() {
+            add_foreign_files(&path);
+        } else if let Ok(content) = std::fs::read(&path) {
+            std::fs::write(format!("{} (1)", path.display()), content).unwrap();
+        }
+    }
+    for name in ["desktop.ini", "README", "read-me"] {
+        std::fs::write(folder.join(name), "[View]").unwrap();
+    }
+}
+
+#[test]
+fn foreign_files_in_a_store_are_ignored() {
+    let BackedUp { mut server, store, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
+    let archive = store.join("data").join(own_archive(&server));
+    server.stop();
+    for folder in ["floors", "pins", "forks", "gaps", "damage"] {
+        std::fs::create_dir_all(archive.join(folder)).unwrap();
+    }
+    add_foreign_files(&store);
+    server.restart();
+    start(&server, "orders", "later");
+    create(&server, "orders");
+    run(&server, "backup verify orders");
+    let listed = &run(&server, "backup list orders")["archives"][0];
+    assert!(listed["ranges"][0].is_object() && listed["problem"].is_null(), "{listed}");
+    server.kill();
+    assert_eq!(restored(&store), ["first", "later"]);
+}
+
 #[test]
 fn folders_that_an_earlier_release_left_open_become_private() {
     let BackedUp { mut server, store, scratch: _scratch, .. } = BackedUp::start(1, FREQUENT);
