@@ -31,7 +31,10 @@ impl Bucket {
     pub async fn put_catalog(&self, snapshot: &CatalogSnapshot) -> Result<(), Error> {
         let path = path(&snapshot.cluster, snapshot.audit_number);
         // An unchanged catalog keeps the time since which it has been valid.
-        let known = self.intact_catalog(path.clone()).await?;
+        let known = match self.intact_catalog(path.clone()).await {
+            Err(Error::ArchiveTier(_)) => None,
+            known => known?,
+        };
         if known.is_some_and(|known| CatalogSnapshot { at: snapshot.at, ..known } == *snapshot) {
             return Ok(());
         }
@@ -62,8 +65,8 @@ impl Bucket {
         let mut snapshots = Vec::new();
         for read in join_all(reads).await {
             match read {
-                // An upgraded cluster may have begun to encrypt, or to write a later format.
-                Err(Error::Newer(_) | Error::Key(_)) => {}
+                // An upgraded cluster may have begun to encrypt or to write a later format, and old ones may be tiered.
+                Err(Error::Newer(_) | Error::Key(_) | Error::ArchiveTier(_)) => {}
                 read => snapshots.extend(read?),
             }
         }

@@ -22,6 +22,11 @@ pub enum Error {
     /// An object that the restore point needs does not exist.
     #[error("backup object {0} is missing")]
     Missing(String),
+    /// The store lists an object, but returns it only after an operator has retrieved it.
+    #[error(
+        "backup object {0} is in an archive tier; retrieve it, and exclude the backup from lifecycle rules"
+    )]
+    ArchiveTier(String),
     /// An object was truncated, altered or moved.
     #[error("backup object {path} is corrupt: {why}")]
     Corrupt {
@@ -62,16 +67,24 @@ impl Error {
         Self::Corrupt { path: path.to_owned(), why: why.to_string() }
     }
 
-    /// The path of the object that is missing or corrupt.
+    /// The path of the object that is missing, corrupt or in an archive tier.
     pub fn object(&self) -> Option<&str> {
-        if let Self::Missing(path) | Self::Corrupt { path, .. } = self { Some(path) } else { None }
+        if let Self::Missing(path) | Self::ArchiveTier(path) | Self::Corrupt { path, .. } = self {
+            Some(path)
+        } else {
+            None
+        }
     }
 
     /// Whether the archive itself is damaged, so that only a new snapshot makes the hub restorable again.
     pub fn is_damage(&self) -> bool {
         matches!(
             self,
-            Self::Missing(_) | Self::Corrupt { .. } | Self::Inconsistent(_) | Self::Diverged { .. }
+            Self::Missing(_)
+                | Self::ArchiveTier(_)
+                | Self::Corrupt { .. }
+                | Self::Inconsistent(_)
+                | Self::Diverged { .. }
         )
     }
 }

@@ -143,7 +143,7 @@ impl Bucket {
     pub async fn describe(&self, mut descriptor: Descriptor) -> Result<(), Error> {
         let path = format!("archives/{}", descriptor.archive);
         let known = match self.find::<Descriptor>(&path).await {
-            Err(Error::Corrupt { .. }) => None,
+            Err(Error::Corrupt { .. } | Error::ArchiveTier(_)) => None,
             known => known?,
         };
         if let Some(known) = &known {
@@ -230,7 +230,7 @@ impl Archive {
     /// A corrupt head counts as none, which only shortens the range of restore points.
     pub(crate) async fn head(&self, partition: u32) -> Result<Option<Head>, Error> {
         match self.bucket.find(&self.partition_path(partition, "head")).await {
-            Err(Error::Corrupt { .. }) => Ok(None),
+            Err(Error::Corrupt { .. } | Error::ArchiveTier(_)) => Ok(None),
             found => found,
         }
     }
@@ -267,7 +267,7 @@ impl Archive {
     /// The outcome of the last verification. A corrupt record counts as none, so that the next one replaces it.
     pub async fn verification(&self) -> Result<Option<Verification>, Error> {
         match self.bucket.find(&self.path("verified")).await {
-            Err(Error::Corrupt { .. }) => Ok(None),
+            Err(Error::Corrupt { .. } | Error::ArchiveTier(_)) => Ok(None),
             found => found,
         }
     }

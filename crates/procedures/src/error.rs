@@ -76,7 +76,11 @@ impl OperationError {
             Self::Archive(Error::Key(_)) => &codes::BACKUP_KEY,
             Self::Archive(Error::NoCreateOnly) => &codes::BACKUP_STORE_UNSUPPORTED,
             Self::Archive(
-                Error::Missing(_) | Error::Corrupt { .. } | Error::Inconsistent(_) | Error::Diverged { .. },
+                Error::Missing(_)
+                | Error::ArchiveTier(_)
+                | Error::Corrupt { .. }
+                | Error::Inconsistent(_)
+                | Error::Diverged { .. },
             ) => &codes::BACKUP_DAMAGED,
             Self::Archive(Error::Newer(_)) => &codes::BACKUP_NEWER,
             Self::Archive(Error::Forked(_)) => &codes::BACKUP_FORKED,

@@ -86,7 +86,12 @@ impl Histories {
                         }
                     }
                     Err(Error::Missing(_)) => {}
-                    Err(error @ (Error::Corrupt { .. } | Error::Newer(_) | Error::Key(_))) => {
+                    Err(
+                        error @ (Error::Corrupt { .. }
+                        | Error::ArchiveTier(_)
+                        | Error::Newer(_)
+                        | Error::Key(_)),
+                    ) => {
                         found.unreadable.insert(id, error);
                     }
                     Err(error) => return Err(error),
@@ -113,7 +118,9 @@ impl Histories {
             for outcome in join_all(reads).await {
                 match outcome {
                     Ok((archive, descriptor)) => drop(names.lock().insert(archive.id, descriptor.hub.name)),
-                    Err(Error::Missing(_) | Error::Corrupt { .. } | Error::Newer(_)) => {}
+                    Err(
+                        Error::Missing(_) | Error::Corrupt { .. } | Error::ArchiveTier(_) | Error::Newer(_),
+                    ) => {}
                     Err(error) => return Err(error),
                 }
             }
@@ -128,7 +135,7 @@ impl Histories {
 /// A claim that cannot be read still fences.
 async fn claim(bucket: &Bucket, archive: &str) -> Result<Option<Claim>, Error> {
     match bucket.find(&format!("data/{archive}/superseded")).await {
-        Err(Error::Corrupt { .. } | Error::Newer(_)) => Ok(Some(Claim::default())),
+        Err(Error::Corrupt { .. } | Error::ArchiveTier(_) | Error::Newer(_)) => Ok(Some(Claim::default())),
         found => found,
     }
 }

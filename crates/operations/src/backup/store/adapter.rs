@@ -13,7 +13,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
 use super::Client;
-use super::errors::{classify, is_absent};
+use super::errors::{classify, is_absent, is_in_archive_tier};
 use super::limiter::RequestLimiter;
 use super::sas::SasDeleter;
 
@@ -112,14 +112,16 @@ impl Client for Adapter {
 #[async_trait::async_trait]
 impl Store for Adapter {
     async fn get(&self, path: &str) -> Result<Option<Bytes>, Error> {
-        let (store, path) = (Arc::clone(&self.store), self.path(path));
+        let (store, name, path) = (Arc::clone(&self.store), path.to_owned(), self.path(path));
         let read = async move {
             match store.get(&path).await {
                 Err(error) if is_absent(&error) => Ok(None),
                 found => found?.bytes().await.map(Some),
             }
         };
-        self.limiter.run_detached(read.map_err(|error| classify(&error))).await
+        let explain =
+            |error| if is_in_archive_tier(&error) { Error::ArchiveTier(name) } else { classify(&error) };
+        self.limiter.run_detached(read.map_err(explain)).await
     }
 
     async fn exists(&self, path: &str) -> Result<bool, Error> {

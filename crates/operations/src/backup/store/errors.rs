@@ -70,6 +70,13 @@ pub(super) fn is_absent(error: &object_store::Error) -> bool {
         && !["NoSuchBucket", "ContainerNotFound"].iter().any(|it| error.to_string().contains(*it))
 }
 
+/// Whether a read has failed with the code that S3 or Azure gives for an object in an archive tier.
+pub(super) fn is_in_archive_tier(error: &object_store::Error) -> bool {
+    ["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"]
+        .iter()
+        .any(|it| error.to_string().contains(*it))
+}
+
 /// Listings report every failure as `Generic`, so the text has to decide too.
 pub(super) fn classify(error: &object_store::Error) -> Error {
     use object_store::Error::{NotImplemented, PermissionDenied, Unauthenticated};

@@ -139,3 +139,16 @@ fn a_cluster_restore_uses_the_former_owners_catalog_if_the_last_one_has_none_int
     run(&third, &format!("{restore} --skip billing --yes"));
     assert_eq!(instances(&third, "orders"), ["first", "second"]);
 }
+
+#[test]
+fn a_snapshot_in_an_archive_tier_is_damage_that_a_new_one_heals() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", FREQUENT);
+    back_up(&server, 1, "s3://bucket");
+    bucket.archive("/pages/");
+    assert!(refused(&server, "backup verify orders", "OL-6006").contains("is in an archive tier"));
+    create(&server, "orders");
+    run(&server, "backup verify orders");
+    run(&server, "hub restore orders --as copy --no-preview --yes");
+    assert_eq!(instances(&server, "copy"), ["first"]);
+}

@@ -37,6 +37,8 @@ struct State {
     log: Vec<(Timestamp, String)>,
     /// By cluster; see [`Store::deny`].
     denied: BTreeMap<String, Vec<String>>,
+    /// The objects in an archive tier.
+    archived: BTreeSet<String>,
     is_closed: bool,
 }
 
@@ -97,6 +99,12 @@ impl Store {
 
     pub(crate) fn lose(&self, key: &str) {
         self.state.lock().unwrap().objects.remove(key);
+    }
+
+    /// Moves the existing objects whose keys contain `text` to an archive tier.
+    pub(crate) fn archive(&self, text: &str) {
+        let keys = self.keys().into_iter().filter(|it| it.contains(text));
+        self.state.lock().unwrap().archived.extend(keys);
     }
 
     /// Writes each bucket as a directory store, and the requests beside them.
@@ -180,6 +188,9 @@ impl State {
         let status = match (method, fault) {
             (_, Some(Fault::Outage)) => 503,
             ("GET", _) if key == bucket => return (200, self.list(bucket, query).into_bytes()),
+            ("GET", _) if self.archived.contains(key) => {
+                return (403, b"<Error><Code>InvalidObjectState</Code></Error>".to_vec());
+            }
             ("GET" | "HEAD", _) => {
                 return self.objects.get(key).map_or((404, Vec::new()), |it| (200, it.clone()));
             }

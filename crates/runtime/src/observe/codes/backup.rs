@@ -27,9 +27,9 @@ super::codes! { BACKUP_CODES
         "Upgrade the store, or choose another."
     }
     Error BACKUP_DAMAGED "OL-6006" "backup is damaged" {
-        "An object is missing, truncated or altered, or replaying the archive gave a wrong state."
+        "An object is missing, truncated, altered or in an archive tier, or replaying the archive gave a wrong state."
         "Restore points that need the object are unusable. Live data is not affected, and a failed restore changes nothing."
-        "Put the object back from the store's versioning. Or run `outlast backup verify HUB`, which marks all damage and makes a running hub take a new snapshot; `outlast backup list HUB` then shows what can be restored. Add `--from URL` to both if the hub is not backed up there."
+        "Put the object back from the store's versioning or archive tier. Or run `outlast backup verify HUB`, which marks all damage and makes a running hub take a new snapshot; `outlast backup list HUB` then shows what can be restored. Add `--from URL` to both if the hub is not backed up there."
     }
     Error BACKUP_NEWER "OL-6007" "backup was written by a newer version" {
         "The archive uses a format or a cluster version that this node does not know."
