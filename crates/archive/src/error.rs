@@ -19,6 +19,11 @@ pub enum Error {
         "the backup store does not support create-only puts (If-None-Match), so it cannot detect a second writer"
     )]
     NoCreateOnly,
+    /// The store's listings are not sorted by name, or lack objects that were just written.
+    #[error(
+        "the backup store does not list new objects completely and in order, so a restore could miss some"
+    )]
+    UnorderedListing,
     /// An object that the restore point needs does not exist.
     #[error("backup object {0} is missing")]
     Missing(String),

@@ -74,7 +74,7 @@ impl OperationError {
             Self::Archive(Error::Unavailable(_)) => &codes::BACKUP_STORE_UNAVAILABLE,
             Self::Archive(Error::Denied(_)) => &codes::BACKUP_STORE_DENIED,
             Self::Archive(Error::Key(_)) => &codes::BACKUP_KEY,
-            Self::Archive(Error::NoCreateOnly) => &codes::BACKUP_STORE_UNSUPPORTED,
+            Self::Archive(Error::NoCreateOnly | Error::UnorderedListing) => &codes::BACKUP_STORE_UNSUPPORTED,
             Self::Archive(
                 Error::Missing(_)
                 | Error::ArchiveTier(_)

@@ -87,7 +87,9 @@ impl ObjectStores {
 
     /// Returns the id of the location's key, if it has one.
     async fn probe(&self, url: &str) -> Result<Option<String>, OperationError> {
-        self.bucket(url)?.probe(self.node.platform().entropy.next_u64()).await?;
+        let nonce = self.node.platform().entropy.next_u64();
+        self.bucket(url)?.probe(nonce).await?;
+        self.client(url)?.probe_listing(nonce).await?;
         Ok(self.client(url)?.current_key().await?)
     }
 

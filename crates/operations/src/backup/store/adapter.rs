@@ -22,6 +22,9 @@ const REQUESTS_MAX: usize = 256;
 /// The most that S3 deletes in one request.
 const DELETE_BATCH: usize = 1_000;
 const CONCURRENT_DELETES: usize = 32;
+/// The objects of a listing probe, in the order of their creation. A random order is sorted once in 5,040 times.
+const PROBES: [u8; 7] = [3, 6, 0, 5, 1, 4, 2];
+const PROBES_PER_PAGE: usize = 4;
 /// `object_store` exposes a status only in its message.
 const UNSUPPORTED: [&str; 2] = ["405 Method Not Allowed", "501 Not Implemented"];
 
@@ -69,6 +72,21 @@ impl Adapter {
         self.prefix.parts().chain(Path::from(path).parts()).collect()
     }
 
+    /// The paths that start with `prefix`, in the store's own order and from several pages.
+    async fn list_as_returned(&self, prefix: &str) -> Result<Vec<Path>, Error> {
+        let (mut paths, mut page_token) = (Vec::new(), None);
+        loop {
+            let options =
+                PaginatedListOptions { max_keys: Some(PROBES_PER_PAGE), page_token, ..Default::default() };
+            let page = self.request(self.listings.list_paginated(Some(prefix), options)).await?;
+            paths.extend(page.result.objects.into_iter().map(|it| it.location));
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() || paths.len() > PROBES.len() {
+                return Ok(paths);
+            }
+        }
+    }
+
     async fn request<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T, Error> {
         self.limiter.run(request.map_err(|error| classify(&error))).await
     }
@@ -79,6 +97,19 @@ impl Client for Adapter {
     /// A bucket must exist already, and a prefix needs no preparation.
     async fn initialize(&self) -> Result<(), Error> {
         Ok(())
+    }
+
+    async fn probe_listing(&self, nonce: u64) -> Result<(), Error> {
+        let folder = format!("probes/{nonce:016x}-listing");
+        let mut names = PROBES.map(|it| format!("{folder}/{it}"));
+        for name in &names {
+            self.put(name, Bytes::from_static(b"probe")).await?;
+        }
+        let listed = self.list_as_returned(&format!("{}/", self.path(&folder))).await;
+        // Only retention needs to delete.
+        drop(self.delete_many(&names).await);
+        names.sort();
+        if listed? == names.map(|it| self.path(&it)) { Ok(()) } else { Err(Error::UnorderedListing) }
     }
 
     async fn download(&self, bytes_max: usize) -> Result<Option<Bytes>, Error> {

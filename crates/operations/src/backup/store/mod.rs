@@ -46,6 +46,10 @@ const CONNECTIONS_MAX: usize = 64;
 trait Client: Store {
     /// Prepares a location for its first backup. Existing objects stay.
     async fn initialize(&self) -> Result<(), Error>;
+    /// Checks that listings are complete and sorted across pages. A client that sorts them itself has nothing to check.
+    async fn probe_listing(&self, _nonce: u64) -> Result<(), Error> {
+        Ok(())
+    }
     /// Deletes every object.
     async fn delete_all(&self) -> Result<(), Error>;
     /// The object at the location itself, as stored. Reading may stop once it is longer than the limit.
@@ -91,6 +95,10 @@ impl Connection {
 
     pub(super) async fn initialize(&self) -> Result<(), Error> {
         self.client.initialize().await
+    }
+
+    pub(super) async fn probe_listing(&self, nonce: u64) -> Result<(), Error> {
+        self.client.probe_listing(nonce).await
     }
 
     pub(super) async fn download(&self, bytes_max: usize) -> Result<Option<bytes::Bytes>, Error> {

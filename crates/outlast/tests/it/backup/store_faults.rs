@@ -231,3 +231,13 @@ fn the_rpo_metric_covers_the_whole_hub_until_the_first_snapshot() {
     bucket.deny("data", &[]);
     until_it_is(|| rpo("older"), |it| *it == Some(0));
 }
+
+#[test]
+fn a_store_whose_listings_are_not_sorted_is_refused() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", &[]);
+    run(&server, "hub create orders --partitions 1");
+    bucket.list_backwards();
+    assert!(refused(&server, "backup enable orders --to s3://bucket", "OL-6005").contains("in order"));
+    assert_eq!(bucket.keys(), [""; 0]);
+}

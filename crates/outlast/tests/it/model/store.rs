@@ -39,6 +39,7 @@ struct State {
     denied: BTreeMap<String, Vec<String>>,
     /// The objects in an archive tier.
     archived: BTreeSet<String>,
+    lists_backwards: bool,
     is_closed: bool,
 }
 
@@ -105,6 +106,10 @@ impl Store {
     pub(crate) fn archive(&self, text: &str) {
         let keys = self.keys().into_iter().filter(|it| it.contains(text));
         self.state.lock().unwrap().archived.extend(keys);
+    }
+
+    pub(crate) fn list_backwards(&self) {
+        self.state.lock().unwrap().lists_backwards = true;
     }
 
     /// Writes each bucket as a directory store, and the requests beside them.
@@ -220,7 +225,11 @@ impl State {
             let time = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
             format!("<Contents><Key>{key}</Key><Size>{}</Size>{time}</Contents>", content.len())
         });
-        format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(entries))
+        let mut entries = Vec::from_iter(entries);
+        if self.lists_backwards {
+            entries.reverse();
+        }
+        format!("<ListBucketResult>{}</ListBucketResult>", entries.concat())
     }
 
     fn delete_many(&mut self, bucket: &str, request: &str) -> String {

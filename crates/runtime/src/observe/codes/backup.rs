@@ -21,9 +21,9 @@ super::codes! { BACKUP_CODES
         "The operation did not finish. Task hubs keep accepting writes."
         "Give every node credentials that can read, write and list under the URL; retention also deletes. Nodes reread `backup.credentials_file` without a restart."
     }
-    Error BACKUP_STORE_UNSUPPORTED "OL-6005" "backup store lacks create-only puts" {
-        "The store overwrote a probe object despite `If-None-Match: *`, or rejected that header."
-        "Backup was not enabled, because two writers could overwrite each other's log segments unnoticed."
+    Error BACKUP_STORE_UNSUPPORTED "OL-6005" "backup store lacks a required feature" {
+        "The store ignored or rejected `If-None-Match: *`, or did not list the probe objects completely and in order."
+        "Backup was not enabled, because two writers could overwrite each other's log segments unnoticed, or a restore could miss some."
         "Upgrade the store, or choose another."
     }
     Error BACKUP_DAMAGED "OL-6006" "backup is damaged" {
