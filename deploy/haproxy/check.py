@@ -67,7 +67,8 @@ def check(outlast: str, haproxy: str, stack: ExitStack) -> None:
 
     def serve(side: str) -> subprocess.Popen[bytes]:
         command = [outlast, "serve", "--data", f"{directory}/{side}"]
-        return spawn(command, OUTLAST_GRPC__LISTEN=at[f"{side}_GRPC"], OUTLAST_HTTP__LISTEN=at[f"{side}_HTTP"])
+        return spawn(command, OUTLAST_LINK__LEASE="0s",
+                     OUTLAST_GRPC__LISTEN=at[f"{side}_GRPC"], OUTLAST_HTTP__LISTEN=at[f"{side}_HTTP"])
 
     def cli(address: str, words: str) -> list[str]:
         return [outlast, "--server", f"http://{at[address]}", *words.split()]

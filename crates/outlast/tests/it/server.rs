@@ -186,6 +186,8 @@ pub(crate) fn outlast() -> Command {
     let mut command = Command::new(binary);
     // A restart reads the whole last segment, which at the default size is most of its cost.
     command.env("OUTLAST_STORAGE__SEGMENT_BYTES", "4MiB");
+    // A failover would wait out the default lease.
+    command.env("OUTLAST_LINK__LEASE", "0s");
     command
 }
 

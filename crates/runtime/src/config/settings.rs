@@ -785,8 +785,8 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "link.lease",
         span(0, HOUR),
-        "0s",
-        "How long the owner of a linked hub serves without reading the backup store. A failover waits this out and needs no attestation, but a longer store outage stops the hub. `0s` disables the lease, and other values count as at least `3s`. A link takes the larger of its two clusters' values when it is created.",
+        "30s",
+        "How long the owner of a linked hub serves without reading the backup store. A failover waits this out and needs no attestation, but a longer store outage stops the hub. `0s` in both clusters disables the lease, and other values count as at least `3s`. A link takes the larger of its two clusters' values when it is created.",
     ),
 ];
 

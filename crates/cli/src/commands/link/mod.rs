@@ -76,6 +76,17 @@ pub(crate) enum Link {
     Delete(delete::Delete),
 }
 
+fn lease_trade_off(lease_ms: Option<u64>) -> String {
+    match lease_ms {
+        Some(_) => format!(
+            "lease {}: a failover never leaves two owners, but a longer store outage stops the hub (link.lease)",
+            status::seconds(lease_ms)
+        ),
+        None => "no lease: the hub serves through a store outage, but a failover can leave two owners (link.lease)"
+            .to_owned(),
+    }
+}
+
 impl Link {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global).waiting(STORE_WAIT);
@@ -92,10 +103,10 @@ impl Link {
                 if was_owner {
                     global.hint(&format!("another cluster has taken over. Writes that it lacks remain here in a deleted hub; `outlast hub list` shows it as {name:.44}-retired-NUMBER"));
                 }
-                status::print_link(
-                    &if no_wait { link } else { until_ready(&client, &name, global).await? },
-                    global,
-                )
+                let link = if no_wait { link } else { until_ready(&client, &name, global).await? };
+                let exit = status::print_link(&link, global)?;
+                global.hint(&lease_trade_off(link.lease_ms));
+                Ok(exit)
             }
             Self::Status { name } => status::run(&client, name, global).await,
             Self::Switchover(switchover) => Box::pin(switchover.run(&client, global)).await,

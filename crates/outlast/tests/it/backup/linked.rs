@@ -246,3 +246,22 @@ fn an_old_owner_steps_down_after_its_archive_has_expired() {
     run(&east, "hub undelete orders-retired-1");
     assert_eq!(instances(&east, "orders-retired-1"), ["first", "lost"]);
 }
+
+#[test]
+fn by_default_a_failover_stops_an_owner_that_has_lost_only_the_store() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let east = start_on(&bucket, &scratch, "east", &[]);
+    let data = scratch.join("west");
+    let mut command = crate::server::dev(&data, "127.0.0.1:0", "127.0.0.1:0");
+    command.env_remove("OUTLAST_LINK__LEASE").envs(access_to(&bucket, "west").iter().copied());
+    let west = Server::ready(&data, Program::start(&mut command));
+    back_up(&east, 1, "s3://bucket");
+    let output = west.outlast(&words("link create orders --from s3://bucket")).succeeded();
+    assert!(output.contains("lease 30.0s: a failover never leaves two owners"), "{output}");
+
+    bucket.deny("east", &[""]);
+    let failover = west.outlast(&words("link failover orders --yes"));
+    failover.may_take(std::time::Duration::from_secs(180)).succeeded();
+    refused(&east, "--hub orders instance start unhandled", "OL-6031");
+    start(&west, "orders", "taken-over");
+}

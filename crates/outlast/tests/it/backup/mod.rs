@@ -132,8 +132,8 @@ fn own_archive(server: &Server) -> String {
     run(server, "backup status orders")["hubs"][0]["archive"].as_str().expect("an archive id").to_owned()
 }
 
-/// Starts a node that the bucket knows by the name of its data directory.
-fn start_on(bucket: &Bucket, scratch: &Scratch, name: &str, more: Settings) -> Server {
+/// The settings of a node that the bucket knows by `name`.
+fn access_to(bucket: &Bucket, name: &str) -> Settings {
     let endpoint = format!("http://{}", bucket.address);
     let access = [
         ("AWS_ENDPOINT", &*endpoint),
@@ -143,8 +143,12 @@ fn start_on(bucket: &Bucket, scratch: &Scratch, name: &str, more: Settings) -> S
         ("AWS_REGION", "us-east-1"),
         ("AWS_USER_AGENT", name),
     ];
-    let all = access.iter().chain(more).map(|(key, value)| (*key, (*value).to_owned()));
-    Server::start_with(&scratch.join(name), settings(all))
+    settings(access.map(|(key, value)| (key, value.to_owned())))
+}
+
+/// Starts a node that the bucket knows by the name of its data directory.
+fn start_on(bucket: &Bucket, scratch: &Scratch, name: &str, more: Settings) -> Server {
+    Server::start_with(&scratch.join(name), [access_to(bucket, name), more].concat().leak())
 }
 
 /// Creates the hub `orders` with the instance `first`. Returns its restore point.

@@ -22,6 +22,8 @@ const SETTINGS: Settings = &[
     ("OUTLAST_SERVING__LEASE", "6s"),
     ("OUTLAST_SERVING__RENEW", "1s"),
     ("OUTLAST_BACKUP__ALLOW_UNENCRYPTED", "true"),
+    // The model's owners keep serving through store faults.
+    ("OUTLAST_LINK__LEASE", "0s"),
     ("AWS_ACCESS_KEY_ID", "model"),
     ("AWS_SECRET_ACCESS_KEY", "secret"),
     // A seed makes thousands of store requests. Signatures and wake-ups across threads are a third of their cost.
