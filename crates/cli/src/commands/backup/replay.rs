@@ -32,9 +32,6 @@ pub(crate) struct Replay {
     until: Option<String>,
     #[command(flatten)]
     location: Location,
-    /// Also resubmit commands whose original the hub already contains
-    #[arg(long)]
-    again: bool,
     /// Attest that no node was restored from a copy or snapshot within the window
     #[arg(long)]
     attest_latest_disk: bool,
@@ -54,6 +51,9 @@ pub(crate) struct Selection {
     /// Only these positions of an earlier listing
     #[arg(long, value_delimiter = ',')]
     position: Vec<String>,
+    /// Also resubmit commands whose original the hub already contains, and with --position those that were refused
+    #[arg(long)]
+    again: bool,
     /// Submit the commands to another task hub
     #[arg(long, value_name = "HUB")]
     into: Option<String>,
@@ -81,7 +81,6 @@ impl Replay {
             until: self.until,
             from: self.location.from,
             archive: self.location.archive,
-            again: self.again,
             attest_latest_disk: self.attest_latest_disk,
             ..ReplayRequest::default()
         };
@@ -99,8 +98,9 @@ impl Selection {
         let request = ReplayRequest {
             into: self.into,
             instances: self.instance,
+            again: self.again,
             // Only for positions that the operator has named. Those of a confirmation are a filter.
-            allow_newer_targets: window.again
+            allow_newer_targets: self.again
                 && !self.position.is_empty()
                 && self.kind.iter().any(|it| it.controls_instance()),
             kinds: self.kind,

@@ -14,6 +14,7 @@ mod repeats;
 mod requests;
 mod scan;
 mod span_reader;
+mod stops;
 mod submit;
 mod targets;
 mod values;
@@ -80,8 +81,9 @@ impl BackupService {
             if selector.at.is_some() && selector.archive.is_none() {
                 window.extend(log.later_than(&window, if options.again { &[] } else { &kept }));
             }
-            let (scan, coverage) =
+            let (mut scan, coverage) =
                 Box::pin(self.collect((&request, scheme), &log, &mut window, &kept)).await?;
+            scan.refuse_unwanted();
             let Scan { mut found, mut spool, mut receipt, starts, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
             let through = request.until.map_or(coverage.through, |until| until.min(coverage.through));

@@ -23,6 +23,7 @@ use runtime::observe::codes;
 use super::ancestry::Span;
 use super::keys::{IdAssigner, IdScheme, Key, Keys, Source, key_of};
 use super::requests::{client_request, describe, instance_or_entity};
+use super::stops::{Stop, Stops};
 use super::submit::Spool;
 use super::targets::Starts;
 use super::values::LoggedValues;
@@ -69,9 +70,13 @@ impl Found {
 
     /// Leaves it to the operator, because the hub may have it for this reason.
     pub(super) fn refuse(&mut self, why: &str) {
+        self.refuse_unless(why, "if the hub lacks it");
+    }
+
+    /// Refuses it, and says when and how the operator overrides that.
+    pub(super) fn refuse_unless(&mut self, why: &str, when: &str) {
         self.listed.outcome = ReplayOutcome::Refused;
-        self.listed.error =
-            Some(format!("{why}; if the hub lacks it, add --again --position {}", self.listed.position));
+        self.listed.error = Some(format!("{why}; {when}, add --again --position {}", self.listed.position));
     }
 }
 
@@ -97,8 +102,7 @@ pub(super) struct Scan {
     /// What the receiving hub descends from.
     kept: Vec<Span>,
     ids: IdAssigner,
-    /// The instances that the replay would start.
-    started: BTreeSet<String>,
+    stops: Stops,
     pub(super) starts: Starts,
     values: LoggedValues,
     pub(super) spool: Spool,
@@ -131,7 +135,7 @@ impl Scan {
             request,
             positions,
             kept,
-            started: BTreeSet::new(),
+            stops: Stops::default(),
             starts: Starts::default(),
             values: LoggedValues::default(),
             spool,
@@ -146,6 +150,21 @@ impl Scan {
         self.request.selector.at.is_none_or(|since| at > since)
             && (options.instances.is_empty() || options.instances.iter().any(|wanted| wanted == id))
             && (self.positions.is_empty() || earlier.any(|it| index <= it.2))
+    }
+
+    /// Whether the operator overrides the refusals of a command. A range of positions only filters.
+    fn is_forced(&self, command: &Found) -> bool {
+        self.request.options.again
+            && parse_positions(&command.listed.position).is_some_and(|it| self.positions.contains(&it))
+    }
+
+    /// Refuses the commands that would revive stopped work.
+    pub(super) fn refuse_unwanted(&mut self) {
+        let mut found = std::mem::take(&mut self.found);
+        for command in found.iter_mut().filter(|it| it.is_pending() && !self.is_forced(it)) {
+            self.stops.refuse_revival(command);
+        }
+        self.found = found;
     }
 
     fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
@@ -169,14 +188,18 @@ impl Scan {
         } else {
             format!("{archive}:{partition}")
         };
+        let (options, position) = (&self.request.options, format!("{log}.{index}"));
+        let described = describe(&command).map(|it| it.0).zip(instance_or_entity(&request.id));
+        if let Some((kind, id)) = described.as_ref().filter(|it| it.0.controls_instance()) {
+            self.stops.note(id, Stop { kind: *kind, order: (at, index), position: position.clone() });
+        }
         if !self.is_wanted((&log, index), at, &request.id) {
             return Ok(());
         }
-        let (options, position) = (&self.request.options, format!("{log}.{index}"));
         let is_kept = self.kept.iter().any(|it| it.archive == archive && index <= it.through.of(partition));
         let is_present = is_repeat || (is_kept && !options.again);
         let LostRequest { at: time, kind: word, id: text, name, .. } = request;
-        let Some((kind, id)) = describe(&command).map(|it| it.0).zip(instance_or_entity(&text)) else {
+        let Some((kind, id)) = described else {
             let request = api::LostRequest { position, at: time, kind: word, id: text, name };
             self.receipt.unsupported.extend((!is_present).then_some(request));
             return Ok(());
@@ -185,11 +208,6 @@ impl Scan {
         let is_default = options.kinds.is_empty() && !kind.controls_instance();
         if !is_default && !options.kinds.contains(&kind) {
             self.receipt.other_kinds += 1;
-            if matches!(kind, ReplayKind::Terminate | ReplayKind::Purge) && self.started.remove(&text) {
-                self.receipt.warnings.push(format!(
-                    "the replay starts {text:?}, but leaves out its later {word} at {position}"
-                ));
-            }
             return Ok(());
         }
         let (outcome, error, spooled) = match (!is_present).then(|| self.keep(command, scan.table.as_mut())) {
@@ -198,9 +216,6 @@ impl Scan {
             Some(Err(why)) if why.is_damage() => (ReplayOutcome::Refused, Some(why.to_string()), (0, 0)),
             Some(Err(why)) => return Err(why.into()),
         };
-        if (kind, outcome) == (ReplayKind::Start, ReplayOutcome::Pending) {
-            self.started.insert(text.clone());
-        }
         let listed = ReplayedCommand { position, at: time, kind, id: text, name, outcome, error };
         self.found.push(Found {
             archive: archive.to_owned(),

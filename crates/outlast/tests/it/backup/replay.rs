@@ -479,13 +479,47 @@ fn a_replayed_termination_hits_only_the_instance_that_its_original_met() {
     }
     replace(&server, &first);
     start(&server, "orders", "restarted-by-client");
-    run(&server, "backup replay orders --instance replayed --yes");
+    let start = receipt(&server, "--instance replayed")["commands"][0]["position"].take();
+    run(&server, &format!("backup replay orders --again --position {} --yes", start.as_str().unwrap()));
 
     let commands = receipt(&server, "--kind terminate")["commands"].take();
     assert_eq!([0, 1, 2].map(|at| &commands[at]["outcome"]), ["applied", "applied", "refused"], "{commands}");
     let position = commands[2]["position"].as_str().unwrap();
     let forced = receipt(&server, &format!("--kind terminate --again --position {position}"));
     assert_eq!(field(&forced["commands"], "outcome"), ["applied"]);
+}
+
+#[test]
+fn a_replay_refuses_to_revive_what_a_client_has_stopped() {
+    let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
+    for id in ["kept", "cancelled", "paused", "resumed"] {
+        start(&server, "orders", id);
+    }
+    for command in [
+        "raise first approved",
+        "terminate first --yes",
+        "terminate cancelled --yes",
+        "suspend paused",
+        "suspend resumed",
+        "resume resumed",
+    ] {
+        run(&server, &format!("--hub orders instance {command}"));
+    }
+    replace(&server, &first);
+
+    let mut refused = incomplete(&server)["commands"].take();
+    refused.as_array_mut().unwrap().retain(|it| it["outcome"] == "refused");
+    assert_eq!(field(&refused, "id"), ["cancelled", "first", "paused"]);
+    let position = refused[0]["position"].as_str().unwrap();
+    for options in ["--kind start,terminate", "--again", &format!("--position {position}")] {
+        let commands = receipt(&server, &format!("--instance cancelled {options}"))["commands"].take();
+        assert_eq!(commands[0]["outcome"], "refused", "{options}: {commands}");
+    }
+    assert_eq!(instances(&server, "orders"), ["first", "kept", "resumed"]);
+
+    let options = refused[0]["error"].as_str().unwrap().split_once("add ").unwrap().1;
+    run(&server, &format!("backup replay orders {options} --yes"));
+    assert_eq!(instances(&server, "orders"), ["cancelled", "first", "kept", "resumed"]);
 }
 
 #[test]
