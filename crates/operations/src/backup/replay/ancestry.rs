@@ -171,11 +171,7 @@ impl Ancestry {
 
     /// The archives that may hold the same entry as `archive`, because two copies of a cluster had it. It includes
     /// `archive`.
-    pub(super) fn holders<'a>(
-        &'a self,
-        archive: &'a str,
-        (partition, index): (u32, u64),
-    ) -> BTreeSet<&'a str> {
+    fn holders<'a>(&'a self, archive: &'a str, (partition, index): (u32, u64)) -> BTreeSet<&'a str> {
         let inherits = |it: &&Record| {
             let last = it.last_commands.get(partition as usize);
             last.is_some_and(|last| index <= *last && Bound::at(&it.cut).of(partition) < index)

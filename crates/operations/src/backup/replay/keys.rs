@@ -87,7 +87,7 @@ impl Keys {
     }
 
     /// The key with which a replay of this scheme sends the request.
-    pub(super) fn sent_by(&self, scheme: IdScheme) -> Option<Key> {
+    fn sent_by(&self, scheme: IdScheme) -> Option<Key> {
         let replayed = self.replayed.iter().find(|it| it.0 == scheme.format).map(|it| it.1);
         self.own.filter(|_| !scheme.replaces_keys).or(replayed)
     }

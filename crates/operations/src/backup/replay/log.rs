@@ -259,12 +259,8 @@ impl HubLog<'_> {
         self.unrecorded(archive).map(|why| why + advice)
     }
 
-    /// For a window that the operator has chosen in such an archive.
-    pub(super) fn overlap_warning(&self, archive: &str) -> Option<String> {
-        self.unrecorded(archive).map(|why| why + ". A request that the hub already has may take effect twice")
-    }
-
-    fn unrecorded(&self, archive: &str) -> Option<String> {
+    /// Why the hub may contain any part of an archive, if its history does not rule that out.
+    pub(super) fn unrecorded(&self, archive: &str) -> Option<String> {
         let why = format!("no readable record shows how much of archive {archive} the hub contains");
         (!self.ancestry.is_relation_known(archive, &self.current)).then(|| why + &self.unread_locations())
     }

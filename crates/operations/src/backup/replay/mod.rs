@@ -40,7 +40,7 @@ use self::keys::IdScheme;
 use self::log::HubLog;
 pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
-use self::scan::{Scan, Tally, unverified};
+use self::scan::{Scan, Tally};
 use self::submit::{Spool, submit_pending};
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
 
@@ -95,15 +95,12 @@ impl BackupService {
             }
             found.sort_by_key(|it| it.at);
             if !options.again {
-                receipt
-                    .warnings
-                    .extend(Box::pin(self.mark_repeats(own, &target, &mut found, options)).await?);
-            }
-            receipt.warnings.extend(selector.at.and_then(|_| own.overlap_warning(&window[0].archive)));
-            if options.again || !target.backup.is_enabled() {
-                receipt
-                    .warnings
-                    .extend(Box::pin(self.retry_warning(&target.name, &own.ancestry, &found)).await?);
+                Box::pin(self.mark_repeats(own, &target, &mut found, options)).await?;
+                if let Some(why) = selector.at.and_then(|_| own.unrecorded(&window[0].archive)) {
+                    found.iter_mut().filter(|it| it.is_pending()).for_each(|it| it.refuse(&why));
+                }
+            } else {
+                receipt.warnings.extend(Box::pin(self.retry_warning(&target.name, &found)).await?);
             }
             if !options.allow_newer_targets {
                 Box::pin(starts.refuse_newer_targets(&hub, &mut found)).await?;
@@ -118,10 +115,9 @@ impl BackupService {
                 Box::pin(self.add_takeovers(&request, &window, coverage.restarted, &mut receipt)).await?;
                 receipt.left_out = Box::pin(left_out(&request, &log, &window)).await?;
             }
-            receipt.unknown.extend(unverified(&found));
             if !options.dry_run {
                 let attested = if options.attest_latest_disk { "; latest disk attested" } else { "" };
-                let detail = audit_detail(&receipt.archive, scheme, &found) + attested;
+                let detail = audit_detail(&receipt.archive, &found) + attested;
                 let event = audit_event(AdminOp::ReplayBackup, &target.name, &detail);
                 self.node.catalog().record_audit_event(by, event).await?;
                 let work = async move || {

@@ -18,7 +18,6 @@ use super::recoveries::Uncertain;
 use super::scan::{Found, Tally};
 use crate::backup::BackupService;
 
-const UNSEEN_REPEATS: &str = "a request that its client retried or another cluster replayed over ten minutes ago would take effect twice";
 const KEY_LIFETIME: Duration = Duration::from_secs(REQUEST_WINDOW_SECONDS);
 
 /// What the search for repeats has read.
@@ -52,15 +51,14 @@ impl BackupService {
         IdScheme { format, replaces_keys: options.again }
     }
 
-    /// Settles the commands that the receiving hub has applied, and refuses those that it may have. Returns a warning if
-    /// it may have missed some.
+    /// Settles the commands that the receiving hub has applied, and refuses those that it may have.
     pub(super) async fn mark_repeats(
         &self,
         own: &HubLog<'_>,
         target: &HubView,
         found: &mut [Found],
         options: &ReplayRequest,
-    ) -> Result<Option<String>, OperationError> {
+    ) -> Result<(), OperationError> {
         let kept = own.ancestry.leading_to(&own.current);
         refuse_uncertain(&own.uncertain, &kept, found);
         if let Some((archive, disabled)) = own.disabled_since(&target.name).await? {
@@ -69,7 +67,7 @@ impl BackupService {
                 it.refuse("the hub had left this archive, so a copy of its cluster may have accepted it")
             });
         }
-        let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(None) };
+        let Some(since) = found.iter().find(|it| it.is_pending()).map(|it| it.at) else { return Ok(()) };
         let mut searched = Searched::default();
         let began = Box::pin(self.search_backup(own, since, (found, &mut searched), options)).await;
         for command in pending(found) {
@@ -84,18 +82,24 @@ impl BackupService {
             _ => Some(target.created),
         };
         let inherited = missed.filter(|_| target.origin.is_some());
-        let (why, is_notable) = match self.stores.archive_of(target).and(began) {
-            Err(why) => {
-                (searched.gap.map_or_else(|| why.to_string(), |gap| format!("{why}; also, {gap}")), true)
-            }
-            Ok(began) => {
-                let late = began.map(|at| format!("the hub's backup began at {}", show_time(at)));
-                let Some(gap) = searched.gap.or(late) else { return Ok(None) };
-                (gap, since <= self.keys_remembered_since())
-            }
+        // The backup does not show what the hub received before `shown_from`.
+        let (why, shown_from) = match (self.stores.archive_of(target).and(began), searched.gap) {
+            (Err(why), Some(gap)) => (format!("{why}; also, {gap}"), None),
+            (Err(why), None) => (why.to_string(), None),
+            (Ok(_), Some(gap)) => (gap, None),
+            (Ok(Some(at)), None) => (format!("the hub's backup began at {}", show_time(at)), Some(at)),
+            (Ok(None), None) => return Ok(()),
         };
-        Box::pin(self.refuse_submitted((&target.name, inherited), &own.ancestry, found)).await?;
-        Ok(is_notable.then(|| format!("{UNSEEN_REPEATS}: {why}")))
+        let (replayed, remembered) =
+            (self.last_replay(&target.name, inherited).await?, self.keys_remembered_since());
+        for command in pending(found).into_iter().filter(|it| shown_from.is_none_or(|from| it.at < from)) {
+            if let Some(at) = replayed.filter(|at| command.at < *at) {
+                command.refuse(&format!("the replay at {} may have applied it, and {why}", show_time(at)));
+            } else if command.at <= remembered {
+                command.refuse(&format!("the hub may have forgotten a retry of it, and {why}"));
+            }
+        }
+        Ok(())
     }
 
     /// Searches the archives that the hub descends from. Returns when its backup began, if that was after `since`.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Omission, ReplayKind, ReplayOutcome, ReplayReceipt, ReplayedCommand};
+use api::{ReplayOutcome, ReplayReceipt, ReplayedCommand};
 use archive::Error;
 use archive::link::LostRequest;
 use archive::stage::StagedTable;
@@ -28,9 +28,6 @@ use super::submit::Spool;
 use super::targets::Starts;
 use super::values::LoggedValues;
 use super::{Logged, Replay, Visitor};
-
-/// Positions that one message names.
-const NAMED_MAX: usize = 20;
 
 /// A selected command.
 pub(super) struct Found {
@@ -57,7 +54,7 @@ impl Found {
         let listed = ReplayedCommand {
             position: format!("{}.{}", entry.0, entry.1),
             at: String::new(),
-            kind: ReplayKind::Start,
+            kind: api::ReplayKind::Start,
             id: "order".to_owned(),
             name: String::new(),
             outcome: ReplayOutcome::Pending,
@@ -78,20 +75,6 @@ impl Found {
         self.listed.outcome = ReplayOutcome::Refused;
         self.listed.error = Some(format!("{why}; {when}, add --again --position {}", self.listed.position));
     }
-}
-
-/// Reports the pending commands that their hub may have refused. They are sent, because almost all were acknowledged.
-pub(super) fn unverified(found: &[Found]) -> Option<Omission> {
-    let unverified = found.iter().filter(|it| it.is_pending() && it.original == Outcome::Unknown);
-    let positions = Vec::from_iter(unverified.map(|it| it.listed.position.as_str()));
-    let (named, others) = positions.split_at(positions.len().min(NAMED_MAX));
-    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-    let problem = format!(
-        "no snapshot shows whether the hub accepted the requests at {}{more}. A replay sends them all, so check that \
-         their clients did not get an error",
-        named.join(", ")
-    );
-    (!named.is_empty()).then_some(Omission { problem, remedy: None })
 }
 
 /// A scan and its results so far.
@@ -158,10 +141,16 @@ impl Scan {
             && parse_positions(&command.listed.position).is_some_and(|it| self.positions.contains(&it))
     }
 
-    /// Refuses the commands that would revive stopped work.
+    /// Refuses the commands that would revive stopped work, and those whose clients may have got an error.
     pub(super) fn refuse_unwanted(&mut self) {
         let mut found = std::mem::take(&mut self.found);
         for command in found.iter_mut().filter(|it| it.is_pending() && !self.is_forced(it)) {
+            if command.original == Outcome::Unknown {
+                command.refuse_unless(
+                    "no snapshot shows whether the hub accepted it",
+                    "if its client got no error",
+                );
+            }
             self.stops.refuse_revival(command);
         }
         self.found = found;

@@ -291,7 +291,7 @@ fn early_requests_at_the_same_index_of_other_partitions_and_archives_are_no_repe
 }
 
 #[test]
-fn a_replay_is_incomplete_if_no_snapshot_shows_which_requests_were_refused() {
+fn a_replay_refuses_requests_if_no_snapshot_shows_that_they_were_accepted() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let server = start_on(&bucket, &scratch, "data", FREQUENT);
     let first = request_before_the_first_snapshot(&server, &bucket);
@@ -308,9 +308,12 @@ fn a_replay_is_incomplete_if_no_snapshot_shows_which_requests_were_refused() {
     server.poll_json(&words(&listing), |it| it["commands"].as_array().is_some_and(|it| it.len() == 5));
     let receipt = incomplete(&server);
     let position = receipt["commands"][3]["position"].as_str().unwrap();
-    let unknown = receipt["unknown"].to_string();
-    assert!(unknown.contains("whether the hub accepted") && unknown.contains(position), "{receipt}");
-    assert_eq!(instances(&server, "orders"), ["early", "first", "large"]);
+    let error = receipt["commands"][3]["error"].to_string();
+    assert!(error.contains("whether the hub accepted") && error.contains(position), "{receipt}");
+    assert_eq!(instances(&server, "orders"), ["first"]);
+    let position = receipt["commands"][4]["position"].as_str().unwrap();
+    let forced = self::receipt(&server, &format!("--again --position {position}"));
+    assert_eq!(field(&forced["commands"], "outcome"), ["applied"], "{forced}");
     assert!(run(&server, "--hub orders instance show large")["input"].to_string().len() > 700_000);
 }
 
@@ -326,7 +329,7 @@ fn a_refused_replay_before_the_first_snapshot_never_counts_as_applied() {
     run(&server, "hub thaw orders --yes");
     let events = "backup replay orders --kind raise";
     refused(&server, &format!("{events} --yes"), "the instance does not exist");
-    refused(&server, &format!("{events} --yes"), "the instance does not exist");
+    refused(&server, &format!("{events} --yes"), "may have applied it");
 
     clocks::set_clock(&scratch, "+3600");
     refused(&server, &format!("{events} --yes"), "accepted an earlier attempt");
@@ -384,7 +387,7 @@ fn a_repeated_replay_refuses_what_a_hub_without_a_backup_may_have_applied() {
     create(&server, "orders");
 
     let commands = run(&server, &format!("{replay} --dry-run"))["commands"].take();
-    assert_eq!([&commands[0]["outcome"], &commands[1]["outcome"]], ["refused", "pending"]);
+    assert_eq!([&commands[0]["outcome"], &commands[1]["outcome"]], ["refused", "refused"]);
     let options = commands[0]["error"].as_str().unwrap().split_once("add ").unwrap().1;
     let again = run(&server, &format!("{replay} {options} --dry-run"))["commands"].take();
     assert_eq!(
@@ -400,7 +403,23 @@ fn a_repeated_replay_refuses_what_a_hub_without_a_backup_may_have_applied() {
     let commands =
         run(&server, &format!("backup replay orders --since {first} --into copy --dry-run"))["commands"]
             .take();
-    assert_eq!([&commands[0]["outcome"], &commands[1]["outcome"]], ["refused", "pending"]);
+    assert_eq!([&commands[0]["outcome"], &commands[1]["outcome"]], ["refused", "refused"]);
+}
+
+#[test]
+fn a_replay_refuses_an_old_request_whose_retry_no_backup_could_show() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = clocks::start_at(&bucket, &scratch, "+0");
+    let first = back_up(&server, 1, "s3://bucket");
+    start(&server, "orders", "early");
+    run(&server, "hub create other --partitions 1");
+    clocks::set_clock(&scratch, "+3600");
+    create(&server, "orders");
+    let replay = format!("backup replay orders --since {first} --into other --yes");
+    refused(&server, &replay, "may have forgotten a retry");
+    assert_eq!(instances(&server, "other"), [""; 0]);
+    run(&server, &format!("{replay} --again --attest-latest-disk"));
+    assert_eq!(instances(&server, "other"), ["early"]);
 }
 
 #[test]
@@ -437,8 +456,8 @@ fn a_replay_into_another_hub_says_when_it_has_no_effect() {
 
     run(&server, "hub create third --partitions 1");
     let plain = format!("backup replay orders --since {first} --into third --yes");
-    let is_warned = || run(&server, &plain)["warnings"].to_string().contains("does not apply them again");
-    assert_eq!([is_warned(), is_warned()], [false, true]);
+    assert_eq!(run(&server, &plain)["warnings"], json!([]));
+    refused(&server, &plain, "may have applied it");
 }
 
 #[test]

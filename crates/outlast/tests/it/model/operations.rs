@@ -22,10 +22,6 @@ pub(super) fn call_once(client: &Client, request: &str, body: &Value, repeated: 
     }
 }
 
-fn warns_of_repeats(receipt: &Value) -> bool {
-    receipt["warnings"].to_string().contains("twice")
-}
-
 impl World {
     pub(super) fn create_hub(&mut self) {
         let mut hub = json!({"name": "orders", "partitions": 2, "one_domain_is_fine": true});
@@ -155,9 +151,10 @@ impl World {
             assert!(self.history.all().any(|it| it.writes.contains_key(id)), "{id} was never written");
             let is_confirmed = ["applied", "present"].contains(&text(&command["outcome"]));
             assert!(!is_confirmed || state.contains(id), "the hub lacks a replayed write: {command}");
-            // A start is refused where an event would take effect twice.
-            let is_repeat = before.contains(id) && command["outcome"] == "refused";
-            assert!(!is_repeat || warns_of_repeats(receipt), "a replay has repeated {id}: {receipt}");
+            // The hub refuses a start where an event would take effect twice.
+            let is_withheld = command["error"].to_string().contains("--again");
+            let is_repeat = before.contains(id) && command["outcome"] == "refused" && !is_withheld;
+            assert!(!is_repeat, "a replay has repeated {id}: {receipt}");
             if !before.contains(id) && (is_confirmed || command["outcome"] == "unknown") {
                 let write = Write { sent, acknowledged: state.contains(id).then(Timestamp::now) };
                 self.history.live_mut().writes.insert(id.to_owned(), write);
@@ -167,7 +164,7 @@ impl World {
         self.note(format!("  replayed {:?}, complete: {}", &state - &before, receipt["complete"]));
     }
 
-    /// The remedies for the discarded branches would repeat no request that the hub had, unless they warn of that.
+    /// The remedies for the discarded branches would repeat no request that the hub had.
     fn check_left_out(&self, receipt: &Value, state: &Ids) {
         for branch in
             items(&receipt["left_out"]).iter().filter(|it| text(&it["remedy"]).contains("--archive"))
@@ -178,7 +175,7 @@ impl World {
             let listed = &task["result"]["replay"];
             let mut pending = items(&listed["commands"]).iter().filter(|it| it["outcome"] == "pending");
             let is_safe = pending.all(|it| !state.contains(text(&it["id"])));
-            assert!(is_safe || warns_of_repeats(listed), "a replay repeats a write: {listed}");
+            assert!(is_safe, "a replay repeats a write: {listed}");
         }
     }
 

@@ -81,7 +81,13 @@ fn replay_and_continue(version: u32) {
     (0..2).for_each(|_| nodes.start());
     let (owner, source) = (&nodes.servers[0], &nodes.servers[1]);
     assert_fenced(source);
-    run(owner, "backup replay orders --yes");
+    let mut replay = "backup replay orders --yes".to_owned();
+    // That release began an archive only after the thaw, so it cannot show whether the client has retried.
+    if version == 5 {
+        refused(owner, &replay, "add --again --position 1.41");
+        replay += " --again --position 1.41";
+    }
+    run(owner, &replay);
     let expected = ["source-kept", "source-later", "successor-kept", "successor-later", "successor-undone"];
     assert_eq!(instances(owner, "orders"), expected);
     points.push(write_and_back_up(owner, "upgraded"));

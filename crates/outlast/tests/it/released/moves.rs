@@ -196,7 +196,8 @@ fn a_replay_repeats_nothing_from_before_a_move_that_has_no_record() {
     let since = list["archives"][0]["ranges"][0]["from"].as_str().unwrap();
     let receipt =
         run(source, &format!("backup replay orders --from {STORE}-first --since {since} --dry-run"));
-    assert!(receipt["warnings"].to_string().contains("twice"), "{receipt}");
+    let commands = receipt["commands"].to_string();
+    assert!(commands.contains("refused") && !commands.contains("pending"), "{receipt}");
 }
 
 #[test]
