@@ -36,7 +36,7 @@ pub(in crate::backup) struct Logged<'a> {
 
 /// Receives the commands of each partition in order, on a thread that may block.
 pub(in crate::backup) trait Visitor: Send + 'static {
-    /// Whether it needs this partition of an archive. The coverage of a read that skips some means nothing.
+    /// Whether it needs this partition of an archive. The coverage of a read describes only those that it needs.
     fn reads(&self, _partition: u32, _partitions: u32) -> bool {
         true
     }

@@ -13,6 +13,7 @@ mod recoveries;
 mod repeats;
 mod requests;
 mod scan;
+mod scope;
 mod span_reader;
 mod stops;
 mod submit;
@@ -41,6 +42,7 @@ use self::log::HubLog;
 pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
 use self::scan::{Scan, Tally};
+use self::scope::Scope;
 use self::submit::{Spool, submit_pending};
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
 
@@ -81,10 +83,9 @@ impl BackupService {
             if selector.at.is_some() && selector.archive.is_none() {
                 window.extend(log.later_than(&window, if options.again { &[] } else { &kept }));
             }
-            let (mut scan, coverage) =
+            let (scan, coverage) =
                 Box::pin(self.collect((&request, scheme), &log, &mut window, &kept)).await?;
-            scan.refuse_unwanted();
-            let Scan { mut found, mut spool, mut receipt, starts, .. } = scan;
+            let Scan { mut found, mut spool, mut receipt, starts, stops, .. } = scan;
             (receipt.hub, receipt.since) = (target.name.clone(), selector.at.map(show_time));
             let through = request.until.map_or(coverage.through, |until| until.min(coverage.through));
             (receipt.archived_through, receipt.unknown) = (show_time(through), coverage.unknown);
@@ -101,6 +102,10 @@ impl BackupService {
                 }
             } else {
                 receipt.warnings.extend(Box::pin(self.retry_warning(&target.name, &found)).await?);
+            }
+            for command in found.iter_mut().filter(|it| it.is_pending() && !it.is_forced) {
+                command.refuse_unverified();
+                stops.refuse_revival(command);
             }
             if !options.allow_newer_targets {
                 Box::pin(starts.refuse_newer_targets(&hub, &mut found)).await?;
@@ -362,7 +367,8 @@ async fn left_out(
         if is_earlier && matches!(log.open(&span.archive).await, Ok(Err(archive::Error::Missing(_)))) {
             continue;
         }
-        let requests = match log.read(std::slice::from_ref(&span), None, Tally::default()).await {
+        let tally = Tally { scope: Scope::of(request), ..Tally::default() };
+        let requests = match log.read(std::slice::from_ref(&span), None, tally).await {
             Ok((tally, coverage)) => coverage.unknown.is_empty().then_some(tally.requests),
             // The window does not need that store.
             Err(_) if is_earlier => None,
@@ -372,7 +378,9 @@ async fn left_out(
         let is_known = log.ancestry.is_relation_known(&span.archive, &log.current)
             && log.unknown_overlap(&span.archive).is_none();
         let remedy = if is_known {
-            format!("outlast backup replay {hub} --archive {archive}")
+            let only =
+                request.options.instances.iter().map(|it| format!(" --instance {}", api::shell_word(it)));
+            format!("outlast backup replay {hub} --archive {archive}{}", String::from_iter(only))
         } else {
             format!("outlast backup list {hub}")
         };

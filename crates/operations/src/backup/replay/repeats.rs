@@ -16,6 +16,7 @@ use super::keys::{IdFormat, IdScheme};
 use super::log::HubLog;
 use super::recoveries::Uncertain;
 use super::scan::{Found, Tally};
+use super::scope::Scope;
 use crate::backup::BackupService;
 
 const KEY_LIFETIME: Duration = Duration::from_secs(REQUEST_WINDOW_SECONDS);
@@ -136,11 +137,12 @@ impl BackupService {
         options: &ReplayRequest,
     ) -> Result<Coverage, OperationError> {
         let keys = commands.iter().flat_map(|it| it.keys.all()).map(|key| (key, None)).collect();
+        let scope = Scope::Only(commands.iter().map(|it| it.id.clone()).collect());
         // A hub without a backup has no current archive to lack.
         let exists = |it: &&Span| it.archive != own.current || own.writer(&it.archive).is_some();
         let spans = Vec::from_iter(spans.iter().filter(exists).cloned());
         let (Tally { keys, attempts, .. }, coverage) =
-            own.read(&spans, None, Tally { keys, ..Tally::default() }).await?;
+            own.read(&spans, None, Tally { scope, keys, ..Tally::default() }).await?;
         let remembered = self.keys_remembered_since();
         for command in commands {
             command.listed.outcome = match command.keys.all().filter_map(|it| *keys.get(&it)?).min() {

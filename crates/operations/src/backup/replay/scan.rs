@@ -23,6 +23,7 @@ use runtime::observe::codes;
 use super::ancestry::Span;
 use super::keys::{IdAssigner, IdScheme, Key, Keys, Source, key_of};
 use super::requests::{client_request, describe, instance_or_entity};
+use super::scope::Scope;
 use super::stops::{Stop, Stops};
 use super::submit::Spool;
 use super::targets::Starts;
@@ -39,6 +40,8 @@ pub(super) struct Found {
     pub(super) keys: Keys,
     /// What it did in that archive.
     pub(super) original: Outcome,
+    /// Whether the operator overrides its refusals, with `again` and its position. A range of positions only filters.
+    pub(super) is_forced: bool,
     /// Where the spool has it, with its large values in place.
     pub(super) spooled: (u64, usize),
     pub(super) listed: ReplayedCommand,
@@ -62,12 +65,29 @@ impl Found {
         };
         let (archive, id) = (archive.to_owned(), InstanceId::parse("order").unwrap());
         let (at, original) = (Timestamp::ZERO, Outcome::Applied);
-        Self { archive, entry, at, id, keys: Keys::default(), original, spooled: (0, 0), listed }
+        Self {
+            archive,
+            entry,
+            at,
+            id,
+            keys: Keys::default(),
+            original,
+            is_forced: false,
+            spooled: (0, 0),
+            listed,
+        }
     }
 
     /// Leaves it to the operator, because the hub may have it for this reason.
     pub(super) fn refuse(&mut self, why: &str) {
         self.refuse_unless(why, "if the hub lacks it");
+    }
+
+    /// Refuses it if its client may have got an error.
+    pub(super) fn refuse_unverified(&mut self) {
+        if self.original == Outcome::Unknown {
+            self.refuse_unless("no snapshot shows whether the hub accepted it", "if its client got no error");
+        }
     }
 
     /// Refuses it, and says when and how the operator overrides that.
@@ -80,12 +100,13 @@ impl Found {
 /// A scan and its results so far.
 pub(super) struct Scan {
     request: Replay,
+    scope: Scope,
     /// The wanted positions: the text before the index, the first index and the last.
     positions: BTreeSet<(String, u64, u64)>,
     /// What the receiving hub descends from.
     kept: Vec<Span>,
     ids: IdAssigner,
-    stops: Stops,
+    pub(super) stops: Stops,
     pub(super) starts: Starts,
     values: LoggedValues,
     pub(super) spool: Spool,
@@ -115,6 +136,7 @@ impl Scan {
         let receipt = ReplayReceipt { archive: archive.to_owned(), ..ReplayReceipt::default() };
         Ok(Self {
             ids: IdAssigner::new(scheme),
+            scope: Scope::of(&request),
             request,
             positions,
             kept,
@@ -133,27 +155,6 @@ impl Scan {
         self.request.selector.at.is_none_or(|since| at > since)
             && (options.instances.is_empty() || options.instances.iter().any(|wanted| wanted == id))
             && (self.positions.is_empty() || earlier.any(|it| index <= it.2))
-    }
-
-    /// Whether the operator overrides the refusals of a command. A range of positions only filters.
-    fn is_forced(&self, command: &Found) -> bool {
-        self.request.options.again
-            && parse_positions(&command.listed.position).is_some_and(|it| self.positions.contains(&it))
-    }
-
-    /// Refuses the commands that would revive stopped work, and those whose clients may have got an error.
-    pub(super) fn refuse_unwanted(&mut self) {
-        let mut found = std::mem::take(&mut self.found);
-        for command in found.iter_mut().filter(|it| it.is_pending() && !self.is_forced(it)) {
-            if command.original == Outcome::Unknown {
-                command.refuse_unless(
-                    "no snapshot shows whether the hub accepted it",
-                    "if its client got no error",
-                );
-            }
-            self.stops.refuse_revival(command);
-        }
-        self.found = found;
     }
 
     fn add(&mut self, logged: Logged<'_>, scan: &mut LogScan<'_>) -> Result<(), OperationError> {
@@ -186,6 +187,7 @@ impl Scan {
             return Ok(());
         }
         let is_kept = self.kept.iter().any(|it| it.archive == archive && index <= it.through.of(partition));
+        let is_forced = options.again && self.positions.contains(&(log, index, index));
         let is_present = is_repeat || (is_kept && !options.again);
         let LostRequest { at: time, kind: word, id: text, name, .. } = request;
         let Some((kind, id)) = described else {
@@ -213,6 +215,7 @@ impl Scan {
             id,
             keys,
             original,
+            is_forced,
             spooled,
             listed,
         });
@@ -251,6 +254,10 @@ impl Scan {
 }
 
 impl Visitor for Scan {
+    fn reads(&self, partition: u32, partitions: u32) -> bool {
+        self.scope.reads(partition, partitions)
+    }
+
     fn visit<'a>(
         &'a mut self,
         logged: Logged<'a>,
@@ -265,6 +272,7 @@ impl Visitor for Scan {
 /// The original of a replayed request counts as applied at time zero, because the hub never knew the replay's key.
 #[derive(Default)]
 pub(super) struct Tally {
+    pub(super) scope: Scope,
     pub(super) requests: u64,
     pub(super) keys: BTreeMap<Key, Option<Timestamp>>,
     /// When those keys were first used with an unknown outcome.
@@ -284,6 +292,10 @@ impl Tally {
 }
 
 impl Visitor for Tally {
+    fn reads(&self, partition: u32, partitions: u32) -> bool {
+        self.scope.reads(partition, partitions)
+    }
+
     fn visit<'a>(
         &'a mut self,
         logged: Logged<'a>,
@@ -293,7 +305,7 @@ impl Visitor for Tally {
             let (outcome, at) = (scan.apply(logged.id, &logged.entry)?, Timestamp::from(logged.entry.at));
             if let Some(mut command) = logged.entry.command.filter(|_| outcome != Outcome::NoEffect) {
                 let request = client_request((logged.partition, logged.id.index), at, &command);
-                self.requests += u64::from(request.is_some());
+                self.requests += u64::from(request.as_ref().is_some_and(|it| self.scope.includes(&it.id)));
                 if let Some(key) = key_of(&mut command) {
                     self.note(key, outcome, at);
                 }

@@ -542,6 +542,21 @@ fn a_replay_refuses_to_revive_what_a_client_has_stopped() {
 }
 
 #[test]
+fn a_replay_of_one_instance_needs_the_snapshots_of_only_its_partition() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let server = start_on(&bucket, &scratch, "data", FREQUENT);
+    let first = back_up(&server, 2, "s3://bucket");
+    start(&server, "orders", "late");
+    replace(&server, &first);
+    create(&server, "orders");
+    let succeeds_without = |partition: u32| {
+        bucket.deny("data", &["get /bucket/data/", &format!("/{partition}/pages/")]);
+        server.outlast(&words("backup replay orders --instance late --dry-run")).ended().success()
+    };
+    assert_ne!(succeeds_without(0), succeeds_without(1));
+}
+
+#[test]
 fn a_slice_is_complete_through_its_end_whatever_follows() {
     let BackedUp { server, first, scratch: _scratch, .. } = BackedUp::start(2, FREQUENT);
     start(&server, "orders", "inside");
