@@ -81,7 +81,7 @@ pub struct Takeover {
     /// Whether the operator restored the owner's whole cluster.
     #[prost(bool, tag = "4")]
     pub of_cluster: bool,
-    /// Whether the owner has uploaded since an earlier restore that this one replaces, and so was not lost.
+    /// Makes a node of cluster version 6 wait for the owner's silence after a cluster restore. Later ones always wait.
     #[prost(bool, tag = "5")]
     pub has_survived: bool,
 }

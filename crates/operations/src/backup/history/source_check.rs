@@ -65,11 +65,6 @@ fn continuation(hub: &str, head: &Record, later: Option<&Sighting>) -> Option<St
     })
 }
 
-/// Whether the operator has declared the source lost by restoring its cluster, and no upload has disproved that.
-fn is_source_lost(origin: &Origin) -> bool {
-    origin.is_cluster_restore() && origin.takeover.as_ref().is_none_or(|it| !it.has_survived)
-}
-
 impl BackupService {
     /// Looks for signs that the owner has run since the restore. Fails if a third cluster has taken over meanwhile.
     pub(in crate::backup) async fn check_takeover(
@@ -140,10 +135,9 @@ impl BackupService {
         } else if head.archive != taken || has_uploaded {
             let why = format!("{source} has uploaded to archive {} since the restore", head.archive);
             (why, codes::SOURCE_MAY_RUN.next)
-        } else if is_source_lost(origin) || head.cause() == Cause::Deleted || left.is_zero() {
+        } else if head.cause() == Cause::Deleted || left.is_zero() {
             return Ok(SourceCheck { blocker: None, warnings });
         } else {
-            // Nobody has declared that cluster lost, and the operator may have wanted a copy.
             ends_in = Some(left);
             let why = format!("{source} was running at {}, less than {silence:?} ago", show_time(last));
             (why, codes::SOURCE_MAY_RUN.next)

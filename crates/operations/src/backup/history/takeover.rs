@@ -155,10 +155,7 @@ impl BackupService {
         origin.supersedes = true;
         if self.node.catalog().has_cluster_version(TAKEOVER_SINCE).await? {
             let (seen, archive) = (owner_activity(histories, history).await?, head.archive.clone());
-            let mut earlier = catalog.hubs.iter().filter_map(|it| it.origin.as_ref()?.takeover.as_ref());
-            let has_survived =
-                earlier.any(|it| it.archive == archive && (it.has_survived || it.seen != seen));
-            origin.takeover = Some(Box::new(Takeover { archive, seen, has_survived, ..takeover }));
+            origin.takeover = Some(Box::new(Takeover { archive, seen, has_survived: true, ..takeover }));
             if let Some((_, newest)) =
                 history.owners().rev().find_map(|it| histories.archives.get(&it.archive))
             {

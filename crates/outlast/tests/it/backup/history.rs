@@ -55,6 +55,21 @@ fn earlier_times_restore_across_a_replacement_and_a_recreation_until_they_expire
 }
 
 #[test]
+fn every_takeover_waits_until_its_source_is_silent() {
+    let BackedUp { server: source, store, scratch, .. } = BackedUp::start(1, SELDOM);
+    let url = file_url(&store);
+    for (name, restore) in [("all", "cluster restore"), ("one", "hub restore orders --as orders")] {
+        let new = Server::start_with(&scratch.join(name), SELDOM);
+        run(&new, &format!("{restore} --from {url} --yes"));
+        let plan = run(&new, "hub thaw orders --dry-run");
+        assert!(plan["blocker_ends_in_ms"].as_u64() > Some(60_000), "{plan}");
+        refused(&new, "hub thaw orders --yes --timeout 1s", "OL-6050");
+        refused(&new, "--hub orders instance start unhandled", "OL-6001");
+    }
+    start(&source, "orders", "unaffected");
+}
+
+#[test]
 fn taking_over_from_a_source_that_uploads_needs_force_in_both_directions() {
     let BackedUp { server: source, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     let other = Server::start_with(&scratch.join("other"), FREQUENT);

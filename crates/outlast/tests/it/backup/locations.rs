@@ -388,25 +388,6 @@ fn the_remedies_of_a_thaw_lead_to_an_owner_without_a_backup() {
 }
 
 #[test]
-fn a_source_that_has_uploaded_after_a_cluster_restore_must_fall_silent_again() {
-    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
-    let new = Server::start_with(&scratch.join("new"), &[("OUTLAST_BACKUP__INTERVAL", "1m")]);
-    run(&new, &format!("cluster restore --from {} --yes", file_url(&store)));
-    start(&server, "orders", "later");
-    create(&server, "orders");
-    server.kill();
-    for _ in 0..2 {
-        run(&new, "hub restore orders --replace --no-preview --yes");
-        let hubs = run(&new, "hub list");
-        let replaced = field(&hubs["hubs"], "name").into_iter().find(|it| it.starts_with("orders-replaced"));
-        let replaced = replaced.unwrap_or_else(|| panic!("{hubs}"));
-        run(&new, &format!("hub remove {replaced} --confirm {replaced}"));
-        let plan = run(&new, "hub thaw orders --dry-run");
-        assert!(plan["blocker"].to_string().contains("was running at"), "{plan}");
-    }
-}
-
-#[test]
 fn a_former_owners_archive_stands_in_with_a_warning_until_its_successor_has_a_restore_point() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let east = start_on(&bucket, &scratch, "east", &[]);

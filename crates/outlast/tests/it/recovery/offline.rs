@@ -299,7 +299,7 @@ fn recover_north(nodes: &mut Nodes) -> Value {
 #[test]
 fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() {
     let (mut nodes, [old, new]) = miss_a_move();
-    let other = Server::start(&nodes.scratch.join("other"));
+    let other = Server::start_with(&nodes.scratch.join("other"), &[("OUTLAST_BACKUP__INTERVAL", "500ms")]);
     run(&other, &format!("cluster restore --from {new} --yes"));
     run(&other, "hub thaw orders --yes");
     let missed = recover_north(&mut nodes)["missed"].take();
