@@ -40,7 +40,7 @@ pub struct Hub {
     /// Why the hub is frozen: `manual`, `restored`, `restore-ID`, `forked-ARCHIVE` or `superseded`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub freezes: Vec<String>,
-    /// Only in the response to its creation: a warning if another cluster has taken over a hub of this name.
+    /// Only after its creation or deletion: another cluster has taken over this name, or its backup may lack writes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<crate::Warning>,
     /// URL of its backup location. Absent if backup is disabled.

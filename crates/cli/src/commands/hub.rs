@@ -294,6 +294,12 @@ fn workers(groups: &[api::HubWorkers]) -> String {
     }))
 }
 
+fn warn(hub: &api::Hub, global: &Global) {
+    for it in &hub.warnings {
+        global.hint(&format!("warning: {} {}", it.code, cell::plain(&it.detail)));
+    }
+}
+
 impl Hub {
     pub(crate) async fn run(self, global: &Global) -> Result<Exit, Failed> {
         let client = Client::of(global);
@@ -305,9 +311,7 @@ impl Hub {
             Self::Show { name, local } => show(&client, &name, local, global).await,
             Self::Create(create) => {
                 let hub = client.send(api::create_hub(&create.body())).await?;
-                for it in &hub.warnings {
-                    global.hint(&format!("warning: {} {}", it.code, cell::plain(&it.detail)));
-                }
+                warn(&hub, global);
                 output::show(&hub, COLUMNS, global)
             }
             Self::Place { name, domains, anywhere: _, placing } => {
@@ -328,6 +332,7 @@ impl Hub {
                 if let Document { value: Some(value), json } =
                     client.send(api::delete_hub(&name, &query)).await?
                 {
+                    warn(&value, global);
                     output::show(&Document { value, json }, COLUMNS, global)?;
                 }
                 global.hint(&format!("to undo: outlast hub undelete {name}"));

@@ -95,7 +95,8 @@ async fn change(
         );
     } else {
         if let Some(hub) = hub.as_ref().filter(|_| before.as_ref().is_some_and(|it| it.url != url)) {
-            service.node().upload_before_change(hub, allow_incomplete_backup).await?;
+            warnings
+                .extend(service.node().upload_before_change(hub, allow_incomplete_backup).await?.warning());
         }
         warnings
             .extend(operations::backup::set_backup(service.stores(), command, app.caller()?.name()).await?);
@@ -239,7 +240,7 @@ pub(crate) async fn upload_last_writes(
     let (node, mut freezes) = (app.node()?, Vec::new());
     for command in steps.iter().flat_map(|(_, commands)| commands) {
         match command {
-            Command::DeleteHub(it) => freezes.push(node.upload_before_deletion(&it.name, false).await?),
+            Command::DeleteHub(it) => freezes.push(node.upload_before_deletion(&it.name, false).await?.1),
             Command::SetBackup(it) if find_hub(layout, &it.hub).is_ok_and(|hub| hub.backup.url != it.url) => {
                 node.upload_before_change(&it.hub, false).await?;
             }

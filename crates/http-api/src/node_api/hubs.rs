@@ -8,8 +8,9 @@ use engine::catalog::{self, HubView, Lease, Mode, Survive};
 use node::catalog::layout::{Layout, ReplicasWanted};
 use node::{Hub, HubError};
 use operations::admin::convert::{mode_of, survive_of};
-use operations::admin::{locks, placement};
+use operations::admin::{locks, placement, warnings};
 use partition::messages::Unavailable;
+use runtime::observe::codes;
 
 use super::{Answer, NodeApi};
 use crate::convert;
@@ -79,8 +80,11 @@ impl NodeApi {
         by: String,
     ) -> Answer<'_, api::Hub> {
         Box::pin(async move {
-            self.node()?.upload_and_delete_hub(&name, allow_incomplete_backup, &by).await?;
-            self.shown(&name).await.map_err(Problem::after_change)
+            let upload = self.node()?.upload_and_delete_hub(&name, allow_incomplete_backup, &by).await?;
+            let mut hub = self.shown(&name).await.map_err(Problem::after_change)?;
+            hub.warnings
+                .extend(upload.warning().map(|why| warnings::warning(&codes::BACKUP_INCOMPLETE, why)));
+            Ok(hub)
         })
     }
 

@@ -43,7 +43,7 @@ pub(super) async fn create(
             request_approval(node, name, by).await.map_err(|error| status::hub(&error))?;
             // Attempted even if the hub is already deleted, because this is the step that a locked cluster rejects.
             match node.upload_and_delete_hub(name, false, by).await {
-                Ok(()) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
+                Ok(_) | Err(HubError::Deleted(_) | HubError::NotFound(_)) => {}
                 Err(error) => return Err(status::hub(&error)),
             }
             node.remove_hub(name, by).await.map_err(|error| half_done(name, "deleted", &error))?;
@@ -99,7 +99,7 @@ pub(super) async fn delete(
     let name = call.hub_name();
     call.authorize(Resource::Hub(name))?;
     match call.shared.node.upload_and_delete_hub(name, false, call.principal.name()).await {
-        Ok(()) | Err(HubError::NotFound(_) | HubError::Deleted(_)) => Ok(proto::DeleteTaskHubResponse {}),
+        Ok(_) | Err(HubError::NotFound(_) | HubError::Deleted(_)) => Ok(proto::DeleteTaskHubResponse {}),
         Err(error) => Err(status::hub(&error)),
     }
 }

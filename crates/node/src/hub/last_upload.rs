@@ -1,7 +1,6 @@
 //! The step that precedes the end of a hub's uploads: a shutdown, a deletion, or disabling or moving its backup.
 //!
-//! The partition leaders upload as usual; barriers only make them start now. The verdict comes from the recorded
-//! progress, so a store that is down fails the step only if it lacks something.
+//! The partition leaders upload as usual. Barriers make them start now, check the store, and repair what it has lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,22 +24,35 @@ const WAIVED_WAIT: Duration = Duration::from_secs(5);
 pub const STATUS_WAIT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 
-/// What counts as the state of a partition whose leader does not respond.
+/// Why a hub's uploads end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WithoutQuorum {
-    /// Its backup may lack anything.
-    Unknown,
-    /// That of this node's replica, because a node that stops answers only for what it holds.
-    LocalReplica,
+pub enum Occasion {
+    /// A deletion, or a change of the backup. Every partition must upload a barrier.
+    Command,
+    /// This node stops. It may lack a quorum, so it answers only for its own replicas, and writes a barrier only if
+    /// they have something to upload. The caller checks that the store still has the rest.
+    Stop,
 }
 
-/// How a last upload has succeeded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// How a command's last upload has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LastUpload {
-    /// The store had every write already.
+    /// The command ends no uploads.
     Unnecessary,
-    /// It has every write now that was acknowledged before the step began.
+    /// The store has every write that was acknowledged before the step began.
     Done,
+    /// It has failed for this reason, and the operator accepts that.
+    Waived(String),
+}
+
+impl LastUpload {
+    /// What the backup may lack.
+    pub fn warning(self) -> Option<String> {
+        match self {
+            Self::Waived(why) => Some(why),
+            Self::Unnecessary | Self::Done => None,
+        }
+    }
 }
 
 /// What a backup lacks after a failed last upload, and why.
@@ -51,6 +63,18 @@ pub struct IncompleteBackup {
     url: String,
     lacks: String,
     cause: String,
+}
+
+impl IncompleteBackup {
+    /// Everything was uploaded once, but the store does not show that it still has it.
+    pub fn unconfirmed(view: &HubView, cause: String) -> Self {
+        Self {
+            hub: view.name.clone(),
+            url: view.backup.url.clone(),
+            lacks: "may lack writes".to_owned(),
+            cause,
+        }
+    }
 }
 
 fn has_snapshot(view: &HubView, status: &MaintenanceStatus) -> bool {
@@ -88,13 +112,13 @@ impl Hub {
         &'a self,
         view: &'a HubView,
         within: Duration,
-        fallback: WithoutQuorum,
-    ) -> BoxFuture<'a, Result<LastUpload, IncompleteBackup>> {
+        occasion: Occasion,
+    ) -> BoxFuture<'a, Result<(), IncompleteBackup>> {
         Box::pin(async move {
             let mut behind =
-                self.still_behind(view, self.partition_ids().map(|it| (it, None)), fallback).await;
-            if behind.is_empty() {
-                return Ok(LastUpload::Unnecessary);
+                self.still_behind(view, self.partition_ids().map(|it| (it, None)), occasion).await;
+            if behind.is_empty() && occasion == Occasion::Stop {
+                return Ok(());
             }
             let upload = async {
                 self.upload_through_barrier(view).await?;
@@ -102,16 +126,17 @@ impl Hub {
                 self.upload_through_barrier(view).await
             };
             let cause = match timeout(within, upload).await {
-                Ok(Ok(())) => return Ok(LastUpload::Done),
+                Ok(Ok(())) => return Ok(()),
                 Ok(Err(cause)) => cause,
                 Err(_) => format!("the store or a quorum of its replicas did not respond within {within:?}"),
             };
-            behind = self.still_behind(view, behind.into_iter(), fallback).await;
-            if behind.is_empty() {
-                return Ok(LastUpload::Done);
+            behind = self.still_behind(view, behind.into_iter(), occasion).await;
+            let incomplete = IncompleteBackup::unconfirmed(view, cause);
+            match (behind.is_empty(), occasion) {
+                (true, Occasion::Stop) => Ok(()),
+                (true, Occasion::Command) => Err(incomplete),
+                (false, _) => Err(IncompleteBackup { lacks: describe(view, &behind), ..incomplete }),
             }
-            let (hub, url) = (view.name.clone(), view.backup.url.clone());
-            Err(IncompleteBackup { hub, url, lacks: describe(view, &behind), cause })
         })
     }
 
@@ -120,14 +145,14 @@ impl Hub {
         &self,
         view: &HubView,
         partitions: impl Iterator<Item = Behind>,
-        fallback: WithoutQuorum,
+        occasion: Occasion,
     ) -> Vec<Behind> {
         let check = |(partition, earlier): Behind| async move {
-            let status = match (timeout(STATUS_WAIT, self.maintenance(partition)).await, fallback) {
+            let status = match (timeout(STATUS_WAIT, self.maintenance(partition)).await, occasion) {
                 (Ok(Ok(status)), _) => status,
-                (_, WithoutQuorum::Unknown) => return Some((partition, None)),
+                (_, Occasion::Command) => return Some((partition, None)),
                 // A witness, and a replica that has seen no commit since it started, have no configuration.
-                (_, WithoutQuorum::LocalReplica) => {
+                (_, Occasion::Stop) => {
                     let local = self.visit(partition, Partition::maintenance_status).await;
                     local.ok().filter(|it| it.state.config.generation > 0)?
                 }
@@ -210,34 +235,35 @@ impl Node {
             let within = if allow_incomplete { WAIVED_WAIT } else { COMMAND_WAIT };
             let upload = async {
                 let (view, hub) = self.current_hub(name).await?;
-                Ok(hub.upload_rest(&view, within, WithoutQuorum::Unknown).await?)
+                hub.upload_rest(&view, within, Occasion::Command).await?;
+                Ok::<_, HubError>(LastUpload::Done)
             };
             match upload.await {
                 Err(why) if allow_incomplete => {
                     tracing::warn!(code = codes::BACKUP_INCOMPLETE.id, %why, "a backup ends incomplete");
-                    Ok(LastUpload::Unnecessary)
+                    Ok(LastUpload::Waived(why.to_string()))
                 }
                 outcome => outcome,
             }
         })
     }
 
-    /// Uploads the rest of a hub's log before its deletion. A hub with recent writes is then frozen, and uploads what
-    /// it has accepted meanwhile. The first pass keeps a store that is down from stopping the hub.
+    /// Uploads the rest of a hub's log before its deletion. The hub is then frozen, and uploads what it has accepted
+    /// meanwhile. The first pass keeps a store that is down from stopping the hub.
     pub fn upload_before_deletion<'a>(
         &'a self,
         name: &'a str,
         allow_incomplete: bool,
-    ) -> BoxFuture<'a, Result<DeletionFreeze, HubError>> {
+    ) -> BoxFuture<'a, Result<(LastUpload, DeletionFreeze), HubError>> {
         Box::pin(async move {
-            if self.upload_before_change(name, allow_incomplete).await? == LastUpload::Unnecessary {
-                return Ok(DeletionFreeze::default());
+            let first = self.upload_before_change(name, allow_incomplete).await?;
+            if first != LastUpload::Done {
+                return Ok((first, DeletionFreeze::default()));
             }
             let (_, hub) = self.current_hub(name).await?;
             let freeze = DeletionFreeze(Some(Arc::clone(&hub)));
             hub.maintain_all(&Operation::Freeze(FROZEN_DELETING.to_owned())).await?;
-            self.upload_before_change(name, allow_incomplete).await?;
-            Ok(freeze)
+            Ok((self.upload_before_change(name, allow_incomplete).await?, freeze))
         })
     }
 
@@ -247,12 +273,12 @@ impl Node {
         name: &'a str,
         allow_incomplete: bool,
         by: &'a str,
-    ) -> BoxFuture<'a, Result<(), HubError>> {
+    ) -> BoxFuture<'a, Result<LastUpload, HubError>> {
         Box::pin(async move {
-            let freeze = self.upload_before_deletion(name, allow_incomplete).await?;
+            let (upload, freeze) = self.upload_before_deletion(name, allow_incomplete).await?;
             let deleted = self.delete_hub(name, by).await;
             freeze.end().await;
-            deleted
+            deleted.map(|()| upload)
         })
     }
 }

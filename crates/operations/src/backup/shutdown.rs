@@ -7,12 +7,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::chain;
 use engine::catalog::{HubView, ReplicaView};
-use engine::id::NodeId;
-use futures_util::future::{BoxFuture, join, join_all};
-use node::Node;
-use node::hub::last_upload::{IncompleteBackup, STATUS_WAIT, WithoutQuorum};
+use engine::id::{NodeId, PartitionId};
+use futures_util::future::{BoxFuture, join, join_all, try_join_all};
+use node::hub::last_upload::{IncompleteBackup, Occasion, STATUS_WAIT};
+use node::{Hub, Node};
+use partition::core::Partition;
 use peers::node_calls::{NodeCall, Service};
+use procedures::OperationError;
 use runtime::tasks::Supervisor;
 use tokio::time::timeout;
 
@@ -22,6 +25,8 @@ const CALL: NodeCall<(), ()> = NodeCall::protobuf(Service::KeepsRunning);
 const NODE_WAIT: Duration = Duration::from_secs(1);
 /// The lower bound of the wait for the upload, which is otherwise `node.drain_timeout`.
 const UPLOAD_WAIT_MIN: Duration = Duration::from_secs(10);
+/// How long the store has to show that it still holds the backup.
+const CHECK_WAIT: Duration = Duration::from_secs(5);
 const CATALOG_WAIT: Duration = Duration::from_secs(2);
 
 /// Tells stopping nodes that this one keeps running, for as long as the tasks of `until_drain` run.
@@ -38,7 +43,7 @@ fn upload_wait(node: &Node) -> Duration {
 /// The longest time that the last upload adds to a shutdown.
 pub fn wait_max(node: &Node) -> Duration {
     if is_in_use(&node.catalog().last_accepted_layout()) {
-        NODE_WAIT + upload_wait(node) + 2 * STATUS_WAIT + CATALOG_WAIT
+        NODE_WAIT + upload_wait(node) + 2 * STATUS_WAIT + CHECK_WAIT + CATALOG_WAIT
     } else {
         Duration::ZERO
     }
@@ -85,12 +90,35 @@ impl BackupService {
         peers.into_iter().zip(replies).filter_map(|(peer, reply)| reply.map(|()| peer)).collect()
     }
 
+    /// Checks that the store has what this node's replicas record as uploaded. It needs no quorum, and writes nothing.
+    async fn check_stored(&self, view: &HubView, hub: &Hub) -> Result<(), OperationError> {
+        let archive = &self.stores.archive_of(view)?;
+        let check = |partition: PartitionId| async move {
+            let local = hub.visit(partition, Partition::maintenance_status).await.ok();
+            let state =
+                local.map(|it| it.state).filter(|it| it.is_archiving() && it.config.archive == archive.id);
+            if let Some(state) = state {
+                chain::check(archive, partition.0, &state.progress).await?;
+            }
+            Ok::<_, OperationError>(())
+        };
+        try_join_all(Vec::from_iter(hub.partition_ids().map(check))).await.map(drop)
+    }
+
     /// Uploads the rest of these hubs' logs, and returns what their backups still lack. No client may be connected.
     pub fn upload_before_stop<'a>(&'a self, hubs: &'a [HubView]) -> BoxFuture<'a, Vec<IncompleteBackup>> {
         Box::pin(async move {
             let upload = |view: &'a HubView| async move {
                 let hub = self.node.open_hub_of(view.id)?;
-                hub.upload_rest(view, upload_wait(&self.node), WithoutQuorum::LocalReplica).await.err()
+                if let Err(incomplete) = hub.upload_rest(view, upload_wait(&self.node), Occasion::Stop).await
+                {
+                    return Some(incomplete);
+                }
+                let cause = match timeout(CHECK_WAIT, Box::pin(self.check_stored(view, &hub))).await {
+                    Ok(checked) => checked.err()?.to_string(),
+                    Err(_) => format!("the store did not respond within {CHECK_WAIT:?}"),
+                };
+                Some(IncompleteBackup::unconfirmed(view, cause))
             };
             let incomplete = join_all(Vec::from_iter(hubs.iter().map(upload))).await;
             // The background tasks batch both, and are about to be cancelled.

@@ -40,6 +40,7 @@ impl Scope {
         };
         let change = Client::of(global).dry_if(dry_run).waiting(STORE_WAIT).send(request).await?;
         output::show(&change, COLUMNS, global)?;
+        change.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
         hint_dry_run(dry_run, global);
         if let (Some(hub), Some(before), false) = (&self.name, &change.before, dry_run)
             && change.after.as_ref().is_none_or(|after| after.url != before.url)
@@ -98,7 +99,6 @@ impl Enable {
             allow_incomplete_backup: self.allow_incomplete_backup,
         };
         let change = self.scope.set(&spec, query, global).await?;
-        change.warnings.iter().for_each(|it| global.hint(&format!("warning: {}", cell::plain(it))));
         if !change.inherited_by.is_empty() {
             global.hint(&format!(
                 "existing hubs that receive this default: {}",

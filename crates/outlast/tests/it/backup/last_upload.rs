@@ -32,10 +32,10 @@ fn a_stopped_node_leaves_every_write_in_its_backup() {
 }
 
 #[test]
-fn a_stop_fails_only_while_the_store_lacks_writes() {
+fn a_stop_fails_while_the_store_is_down() {
     let BackedUp { mut server, store, scratch: _scratch, .. } = BackedUp::start(2, SELDOM);
     while_down(&store, || {
-        assert_eq!(server.stop().code(), Some(0), "{}", server.log());
+        assert_eq!(server.stop().code(), Some(1), "{}", server.log());
         server.restart();
         start(&server, "orders", "last");
         assert_eq!(server.stop().code(), Some(1), "{}", server.log());
@@ -83,8 +83,34 @@ fn a_command_that_ends_uploads_needs_the_store_or_a_waiver() {
             assert!(output.contains(INCOMPLETE) && output.contains("lacks the writes since"), "{output}");
             start(&server, "orders", "refused");
             assert_eq!(run(&server, "backup status orders")["hubs"][0]["url"], file_url(&store));
-            run(&server, &format!("{command} --allow-incomplete-backup"));
+            let output = server.outlast(&words(&format!("{command} --allow-incomplete-backup"))).succeeded();
+            assert!(output.contains("lacks the writes since"), "{output}");
         });
+    }
+}
+
+#[test]
+fn an_idle_hub_whose_store_was_emptied_ends_no_uploads_quietly() {
+    let BackedUp { mut server, store, scratch: _scratch, .. } = BackedUp::start(1, SELDOM);
+    std::fs::remove_dir_all(&store).and_then(|()| std::fs::create_dir(&store)).unwrap();
+    refused(&server, "hub delete orders --yes", INCOMPLETE);
+    refused(&server, "backup disable orders --yes", INCOMPLETE);
+    assert_eq!(server.stop().code(), Some(1), "{}", server.log());
+}
+
+#[test]
+fn a_lost_segment_fails_a_stop_and_is_repaired_before_a_deletion() {
+    for is_deleted in [false, true] {
+        let BackedUp { mut server, store, scratch: _scratch, .. } = BackedUp::start(1, SELDOM);
+        start(&server, "orders", "last");
+        create(&server, "orders");
+        std::fs::remove_file(objects(&store, "log").last().unwrap()).unwrap();
+        if is_deleted {
+            run(&server, "hub delete orders --yes");
+            assert_eq!(held_by(&server, &store), ["first", "last"]);
+        } else {
+            assert_eq!(server.stop().code(), Some(1), "{}", server.log());
+        }
     }
 }
 
