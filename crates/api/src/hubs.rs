@@ -316,6 +316,7 @@ pub struct PlacementQuery {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
+#[expect(clippy::struct_excessive_bools, reason = "independent query flags")]
 pub struct DeleteHubQuery {
     /// Permanently remove a hub that is already deleted.
     #[serde(default, rename = "final")]

@@ -51,6 +51,7 @@ pub struct BackupDryRun {
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
+#[expect(clippy::struct_excessive_bools, reason = "independent query flags")]
 pub struct BackupChangeQuery {
     /// Validate the request without changing anything or contacting the store.
     pub dry_run: bool,

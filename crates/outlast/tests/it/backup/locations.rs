@@ -15,6 +15,13 @@ fn move_backup(server: &Server, to: &str) {
     create(server, "orders");
 }
 
+/// Moves the backup away from a store that the node cannot reach. Returns the warnings.
+fn abandon_store(server: &Server, to: &str) -> String {
+    let change = run(server, &format!("backup enable orders --to {to} --allow-incomplete-backup"));
+    create(server, "orders");
+    change["warnings"].to_string()
+}
+
 fn assert_frozen(server: &Server) {
     wait_for_problem(server, &json!("OL-6016"));
     refused(server, "--hub orders instance start unhandled", "OL-6");
@@ -126,7 +133,7 @@ fn a_store_that_has_missed_a_move_learns_of_it_from_any_later_owner() {
     let mut server = start_on(&bucket, &scratch, "east", &[]);
     back_up(&server, 1, first);
     bucket.deny("east", &["first"]);
-    move_backup(&server, second);
+    abandon_store(&server, second);
     run(&server, "hub restore orders --replace --no-preview --yes");
     run(&server, "hub thaw orders --yes");
     create(&server, "orders");
@@ -135,7 +142,7 @@ fn a_store_that_has_missed_a_move_learns_of_it_from_any_later_owner() {
     wait_for_departure(&server, first, second);
 
     bucket.deny("east", &["second"]);
-    move_backup(&server, "s3://third");
+    abandon_store(&server, "s3://third");
     server.kill();
     let new = start_on(&bucket, &scratch, "west", &[]);
     run(&new, "cluster restore --from s3://third --yes");
@@ -159,7 +166,7 @@ fn a_cluster_file_that_moves_a_backup_records_the_departure_or_warns() {
     };
     assert_eq!(apply("s3://second"), Value::Null);
     assert!(run(&server, "backup list orders --from s3://first").to_string().contains("detached"));
-    bucket.deny("east", &["second"]);
+    bucket.deny("east", &["put /second/histories"]);
     let warnings = apply("s3://third").to_string();
     assert!(warnings.contains("s3://second has not recorded"), "{warnings}");
 }
@@ -187,7 +194,7 @@ fn a_takeover_that_backs_up_to_a_former_location_stops_an_old_disk_there() {
     back_up(&server, 1, "s3://first");
     bucket.deny("data", &["first"]);
     copy(&server, &scratch, "old");
-    move_backup(&server, "s3://second");
+    abandon_store(&server, "s3://second");
     server.kill();
 
     let new = start_on(&bucket, &scratch, "new", &[]);
@@ -209,7 +216,7 @@ fn leave_unrecorded(bucket: &Bucket, scratch: &Scratch) -> Server {
     assert_eq!(run(&server, "backup enable orders --to s3://first")["warnings"], json!([]));
     create(&server, "orders");
     bucket.deny("east", &["first"]);
-    let warnings = run(&server, "backup enable orders --to s3://second")["warnings"].to_string();
+    let warnings = abandon_store(&server, "s3://second");
     assert!(warnings.contains("s3://first has not recorded"), "{warnings}");
     start(&server, "orders", "later");
     create(&server, "orders");
