@@ -313,8 +313,10 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     let advice = refused(north, "hub thaw orders --yes", "outlast backup list orders --from");
     assert!(advice.contains(&new) || advice.contains(&old), "{advice}");
     refused(north, "--hub orders instance start unhandled", "OL-6");
+    // After the first move, the history is resumed and must end again. The new owner may end it between two steps too.
     north.poll_json(&words("backup list orders"), |it| {
-        it["history"].as_array().is_some_and(|all| all.iter().filter(|it| it["moved_to"] == new).count() == 2)
+        let records = it["history"].as_array().into_iter().flatten();
+        records.skip(2).filter(|it| it["cause"] != "abandoned").last().is_some_and(|it| it["moved_to"] == new)
     });
     start(&other, "orders", "taken");
     run(&other, "backup create orders");
