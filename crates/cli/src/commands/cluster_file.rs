@@ -143,7 +143,16 @@ mod tests {
         let example = REFERENCE.split("```").find_map(|block| block.strip_prefix("toml")).unwrap();
         parse(example).unwrap();
         let root = crate::args::help::command();
-        let not_state = ["dry-run", "force", "clear", "anywhere", "never", "default", "activity"];
+        let not_state = [
+            "dry-run",
+            "force",
+            "allow-incomplete-backup",
+            "clear",
+            "anywhere",
+            "never",
+            "default",
+            "activity",
+        ];
         for path in [
             "hub create",
             "hub place",
