@@ -87,6 +87,9 @@ pub use workload::*;
 pub const SCHEMA: u32 = 1;
 /// The value of a required time that is not known.
 pub const UNKNOWN_TIME: &str = "1970-01-01T00:00:00Z";
+/// The `scope` of link, replay and recovery receipts.
+pub const DISK_ASSUMPTION: &str =
+    "This receipt assumes that no node ran on an older copy or snapshot of its disk.";
 
 /// Describes every client operation, so that a test can compare them with the server's routes.
 pub fn operations() -> Vec<Operation> {

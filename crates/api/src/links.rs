@@ -253,15 +253,14 @@ pub struct LinkReceipt {
     pub pause_ms: Option<u64>,
     /// For a failover, the time after which writes may be missing.
     pub complete_through: Option<String>,
-    /// Whether the list of lost requests is final and exact. After a failover, that needs the old owner, and
-    /// evidence or an attestation that it has its latest disks.
+    /// Whether the list of lost requests is final and exact. After a failover, that needs the old owner's report.
     pub complete: bool,
     /// Number of lost requests; a lower bound unless `complete`. Absent until the old owner has returned.
     pub lost: Option<u64>,
     /// Why the list is not exact.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// What the complete receipt of a failover covers, and on which evidence.
+    /// What a complete receipt assumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
     /// The caller on whose attestation `complete` rests, if it does.

@@ -87,6 +87,9 @@ pub struct Recovery {
     pub lineage: u64,
     /// The worst verdict among the partitions.
     pub data_loss: DataLossRisk,
+    /// What the verdict assumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
     /// The nodes that were unreachable.
     pub lost_nodes: Vec<String>,
     /// The recovered partitions.

@@ -167,7 +167,7 @@ async fn receipt(
 
 /// Attests that the old owner has reported a failover's loss from its latest disks.
 ///
-/// This completes a receipt that lacks only that evidence, as after a reboot of the old owner.
+/// This completes a receipt of release 0.2.0 or earlier that lacks only that evidence.
 #[route(
     post, path = "/api/v1/hubs/{hub}/link/receipts/{number}/attest",
     tag = "links", operation_id = "attestLinkReceipt",

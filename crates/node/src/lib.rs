@@ -64,7 +64,6 @@ pub use self::hubs::{HUB_DEFAULT, HubError, HubOptions};
 pub use crate::hub::completions::SmallResult;
 pub use crate::hub::reruns::Doubt;
 pub use crate::hubs::tasks::{for_each_leadership, for_each_led_partition, for_each_open_hub};
-use crate::lifecycle::continuity::{Continuity, Recorded};
 pub use crate::lifecycle::start::code_of_system;
 pub use crate::lifecycle::start::{Platform, StartError, check_log_is_there, meet_damage, take_replaced};
 use crate::queued::Queued;
@@ -85,8 +84,6 @@ pub struct Node {
     tracer: Option<Arc<Tracer>>,
     runners: Vec<RunnerHandle>,
     log: SharedLog,
-    /// Since when the WAL has provably stayed in place.
-    continuity: Mutex<Continuity>,
     stores: Mailbox<StoreJob>,
     snapshots: Mailbox<SnapshotJob>,
     /// This node's identity and its connection to its peers.
@@ -271,7 +268,6 @@ impl Node {
         joined.await.unwrap_or(Ok(()))
     }
 
-    #[expect(clippy::too_many_lines, reason = "one line for each of the node's fields")]
     fn open(
         config: Config,
         platform: Platform,
@@ -281,16 +277,12 @@ impl Node {
         let directory = config.node.data_dir.clone();
         let system = |what| move |error| StartError::System { what, error };
         let options = log_writer::options(config.storage.segment_bytes, &*platform.entropy);
-        let recorded = Recorded::read(&*platform.disk, &directory);
         // The log locks its directory: a second process stops here, before it touches anything else.
         let (mut log, mut recovered) =
             lifecycle::start::open_log(&platform, &directory, options, place.gateway.agreed())?;
         lifecycle::start::close_to_others(&*platform.disk, &directory);
         meet_damage(&mut log, &mut recovered, place.gateway.links().are_some())?;
         let ended = take_replaced(&mut recovered);
-        let verified = recorded.and_then(|it| it.verify(&recovered, &*platform.clock));
-        let continuity =
-            Continuity::open(verified, (&*platform.disk, &directory), &mut log, &*platform.clock);
         let cache_bytes = config.storage.cache_bytes;
         let (registry, snapshots) = (ReplicaRegistry::default(), Mailbox::default());
         let (me, links) = (place.gateway.me(), place.gateway.links().clone());
@@ -332,7 +324,6 @@ impl Node {
             ready: watch::channel(false).0,
             hub_changes: watch::channel(0).0,
             outages: watch::Sender::default(),
-            continuity: Mutex::new(continuity),
             peer_handler,
             registry,
             snapshots,

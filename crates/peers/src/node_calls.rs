@@ -29,8 +29,7 @@ pub enum Service {
     CloseReplaced = 60,
     /// What the cluster has uploaded to an archive.
     ArchiveFrontier = 61,
-    /// Since when the node's WAL has stayed in place.
-    DiskSince = 62,
+    // 62 is reserved: nodes of cluster version 6 call it, and continue when it is rejected.
     /// The ids of the node's backup encryption keys.
     BackupKeys = 63,
     /// The individual workers of a hub.

@@ -11,9 +11,4 @@ pub trait Clock: Send + Sync + std::fmt::Debug {
     fn wall(&self) -> Duration;
     /// Time since some fixed moment of this process; never goes back.
     fn monotonic(&self) -> Duration;
-    /// The wall clock minus the time that the machine has been running. It is the same in every process, and changes
-    /// only when the clock is stepped or the machine is resumed. Zero if the clock cannot tell.
-    fn boot_time(&self) -> Duration {
-        Duration::ZERO
-    }
 }

@@ -69,12 +69,6 @@ pub trait File: Send + Sync + fmt::Debug {
     fn is_at(&self, _path: &Path) -> bool {
         true
     }
-    /// Stores a number outside the file's contents, where copying those cannot roll it back. It is not durable.
-    fn set_counter(&self, _value: u64) {}
-    /// That number, or a far higher one if something else has written to the file. `None` if the system cannot tell.
-    fn counter(&self) -> Option<u64> {
-        None
-    }
     /// Whether the file holds no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
@@ -123,15 +117,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// without users.
     fn close_dir(&self, _dir: &Path) -> io::Result<()> {
         Ok(())
-    }
-    /// A text that stays the same while a file is untouched, and differs for any copy or snapshot of it. It also
-    /// changes with a reboot. `None` if the system cannot tell.
-    fn identity(&self, _path: &Path) -> Option<String> {
-        None
-    }
-    /// Whether the last change to a file is known to be a write, and not a rename or a reset of its timestamps.
-    fn is_as_written(&self, _path: &Path) -> bool {
-        false
     }
     /// Makes the names in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;

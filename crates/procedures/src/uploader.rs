@@ -66,8 +66,8 @@ pub trait Host {
     fn freeze_if_stale(&self, _url: &str) -> impl Future<Output = Result<(), OperationError>> {
         std::future::ready(Ok(()))
     }
-    /// Records a [restart](archive::restarts) or a [skew](archive::skews). It precedes every upload, and
-    /// removes the skews from the progress.
+    /// Records the [skews](archive::skews), and removes them from the progress. It follows the first check of
+    /// ownership, and precedes every upload.
     fn record_caveats(
         &self,
         _archive: &Archive,

@@ -188,7 +188,7 @@ pub struct BackupArchive {
     pub ranges: Vec<TimeRange>,
     /// The intervals between them, excluding both ends.
     pub gaps: Vec<TimeRange>,
-    /// The intervals before each start without evidence of the latest disks, such as a reboot. If the disks were rolled
+    /// The intervals before each start at which release 0.2.0 could not verify its disks. If the disks were rolled
     /// back, later restore points lack writes that were acknowledged in them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unverified_restarts: Vec<TimeRange>,

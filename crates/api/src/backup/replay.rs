@@ -90,7 +90,7 @@ pub struct ReplayRequest {
     /// Also send a command, such as a purge, to an instance that was started after its original.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub allow_newer_targets: bool,
-    /// Attests that no cluster that wrote the window has run on an older copy of its disks.
+    /// Attests that no node ran on an older copy of its disk at the window's `unverified_restarts`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub attest_latest_disk: bool,
     /// List the commands, and submit none.
@@ -116,6 +116,9 @@ pub struct ReplayReceipt {
     /// Whether `unsupported` and `unknown` are empty, and no command failed.
     #[serde(default)]
     pub complete: bool,
+    /// What a complete receipt assumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
     /// Requests in the window that cannot be replayed, such as transactions and schedule changes.
     #[serde(default)]
     pub unsupported: Vec<LostRequest>,

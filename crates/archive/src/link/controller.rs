@@ -175,13 +175,6 @@ impl Controller {
         });
         if is_due {
             let (me, mut beat) = (host.member().cluster, beat.clone());
-            // An older disk must not erase the trace of a newer one.
-            let before = match &self.last_heartbeat {
-                _ if beat.disk_since.is_none() => None,
-                Some((_, last)) => last.disk_since,
-                None => store.heartbeat(&me).await?.and_then(|it| it.disk_since),
-            };
-            beat.disk_since = beat.disk_since.into_iter().chain(before).max_by_key(|it| Timestamp::from(*it));
             if !beat.archived.is_empty() {
                 if self.unrecorded.0 != beat.archive {
                     self.unrecorded = (beat.archive.clone(), store.unrecorded(&beat).await?);

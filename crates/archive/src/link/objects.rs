@@ -29,9 +29,7 @@ pub struct Heartbeat {
     /// Standby only: the error code and the reason if it cannot follow the archive.
     #[prost(string, tag = "7")]
     pub problem: String,
-    /// Owner only: since when the newest of the disks that have sent its heartbeats has been in place.
-    #[prost(message, optional, tag = "8")]
-    pub disk_since: Option<Moment>,
+    // Tag 8 is reserved.
     /// Owner only: whether log time and its clock differ, so that either may be ahead.
     #[prost(bool, tag = "9")]
     pub is_skewed: bool,
@@ -80,7 +78,7 @@ pub struct Loss {
     /// Why more may have been lost; empty if the list is exact.
     #[prost(string, tag = "2")]
     pub note: String,
-    /// Whether `note` accounts for an older disk. Earlier releases do not check that.
+    /// False in reports of release 0.1.0, which need an attestation. Every later release sets it.
     #[prost(bool, tag = "3")]
     pub is_disk_checked: bool,
 }

@@ -17,7 +17,7 @@ pub(super) const NO_REPORT: &str =
     "The old owner returned without the hub, perhaps from an old disk, and cannot list the loss.";
 const OTHER_COPY: &str = "Another copy of the old owner may have acknowledged requests that are not listed. It keeps \
     them in a frozen or retired hub; see `outlast backup status` and `outlast hub list` there.";
-/// The note of a report that is exact unless it came from an older disk. Records store it, so its text is fixed.
+/// The note of an earlier release's report that only an attestation completes. Records store it, so its text is fixed.
 pub const UNVERIFIED_DISK: &str = "The old owner cannot prove that it returned with its latest disk.";
 const TRANSFERS_KEPT: usize = 10;
 /// Added to a lease for nodes that have only just learned of the link.

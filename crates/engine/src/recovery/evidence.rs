@@ -53,8 +53,8 @@ pub struct Evidence {
     /// Whether it has durably stopped voting and accepting entries.
     #[prost(bool, tag = "15")]
     pub sealed: bool,
-    /// Whether its node cannot rule out that it runs on an older copy of its disk. Never replicated: a seal records
-    /// it as [`Condition::Recovering`].
+    /// Whether its node suspects that it runs on an older copy of its disk. Only nodes of cluster version 6 set it.
+    /// Never replicated: their seal records it as [`Condition::Recovering`].
     #[prost(bool, tag = "16")]
     pub may_be_old_copy: bool,
 }

@@ -127,6 +127,7 @@ fn receipt(recovery: &Recovery) -> Markup {
                 @if let Some(by) = &recovery.decided_by { (fact("Decided by", by)) }
             }
             (view::table(&["Partition", "Source", "Last entry kept", "Verdict", "Evidence"], &rows))
+            @if let Some(scope) = &recovery.scope { p.muted { (scope) } }
             @if let Some(next) = &recovery.next { p { (view::prose(next)) } }
         }
     }

@@ -32,7 +32,6 @@ pub fn spawn_member(node: &Arc<Node>, about: Option<RegisterNode>) {
     tasks.spawn("worker list calls", node, |node, _| async move { workers::serve(&node).await });
     tasks.spawn("trend calls", node, |node, _| async move { trend::serve(&node).await });
     tasks.spawn("trusted time", node, |node, _| crate::time::keep_time(node));
-    tasks.spawn("clock jumps", node, |node, _| super::continuity::watch_clock(node));
     tasks.spawn("trend samples", node, |node, _| async move { trend::keep_sampling(&node).await });
     tasks.spawn("app leases", node, leases::run);
     tasks.spawn("failback", node, |node, _| leases::failback::run(node));
@@ -44,7 +43,6 @@ pub fn spawn_standalone(node: &Arc<Node>) {
     let tasks = node.tasks();
     JobSpec::on_every_node("layout").spawn(node, tasks, node, |node| PublishLayout { node, last_read: None });
     tasks.spawn("trusted time", node, |node, _| crate::time::keep_time(node));
-    tasks.spawn("clock jumps", node, |node, _| super::continuity::watch_clock(node));
     tasks.spawn("trend samples", node, |node, _| async move { trend::keep_sampling(&node).await });
     tasks.spawn("hub sync", node, |node, _| follow_late_changes(node));
     tasks.spawn("app leases", node, leases::run);

@@ -1,7 +1,6 @@
 //! Starts and stops a node: its threads, background tasks and stored location, and the checks before a planned stop.
 
 pub mod background;
-pub mod continuity;
 pub mod location;
 pub(crate) mod shutdown;
 pub(crate) mod start;

@@ -168,8 +168,6 @@ impl Node {
                 let inspected = address.inspect(move |it| (it.evidence(me), it.checkpoint_index()));
                 let wait = Duration::from_millis(wait_ms.into());
                 let (mut evidence, checkpoint) = timeout(wait, inspected).await.ok()?.ok()?;
-                evidence.may_be_old_copy =
-                    self.continuity().may_be_old_copy(replica.key, evidence.last.index);
                 if replica.is_damaged() || replica.has_corruption() {
                     mark_rows_damaged(&mut evidence);
                 }
@@ -219,8 +217,6 @@ impl Node {
                 log,
                 &Applied { index, term, meta: Bytes::new() },
             );
-            let may_be_old_copy = self.continuity().may_be_old_copy(*key, log.last());
-            let read = read.map(|it| Evidence { may_be_old_copy, ..it });
             found.insert(*key, read.unwrap_or_else(|why| unusable(*key, why.to_string())));
         }
         for (key, why) in unopened.into_iter().filter(|(key, _)| groups.contains(&place_of(*key))) {

@@ -186,9 +186,6 @@ impl Node {
             Err(storage::Error::CorruptLog { .. } | storage::Error::Quarantined { .. }) => None,
             log => log.map_err(io::Error::other)?,
         };
-        let may_be_old = log.as_ref().is_some_and(|log| self.continuity().may_be_old_copy(key, log.last()));
-        let condition =
-            if may_be_old && condition == Condition::Intact { Condition::Recovering } else { condition };
         block_in_place(|| files.seal((self.gateway().me(), key), log.as_ref(), condition)).map(Some)
     }
 

@@ -27,7 +27,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::clock_watch::{ClockWatch, Seen};
-use super::disks::DiskCheck;
 use super::events::FeedReporter;
 use super::history::fork_error;
 use super::{BackupService, off_runtime};
@@ -52,7 +51,7 @@ pub(super) async fn run_hub(service: Arc<BackupService>, hub: Arc<Hub>) {
                 hub: Arc::clone(&hub),
                 partition,
                 answered: watch::Sender::default(),
-                disk_check: watch::Sender::default(),
+                is_owner_checked: watch::Sender::default(),
                 skews: watch::Sender::default(),
             },
         );
@@ -69,8 +68,8 @@ struct Leader {
     partition: PartitionId,
     /// The nodes that took part in the last exchange of marks.
     answered: watch::Sender<Vec<NodeId>>,
-    /// The last one in this leadership and configuration.
-    disk_check: watch::Sender<Option<DiskCheck>>,
+    /// Whether a check of the archive's ownership has passed in this leadership and configuration.
+    is_owner_checked: watch::Sender<bool>,
     skews: watch::Sender<Seen>,
 }
 
@@ -88,18 +87,17 @@ impl Leader {
                 () = Box::pin(self.report_regularly()) => {}
                 () = Box::pin(self.watch_clock()) => {}
             }
-            let (leader, check) = (self.clone(), *self.disk_check.borrow());
-            remainders.spawn(leader.finish_archive(generation, check));
+            let is_owner_checked = *self.is_owner_checked.borrow();
+            remainders.spawn(self.clone().finish_archive(generation, is_owner_checked));
             drop(tokio::time::timeout(REMAINDER_WAIT, join_subtasks(&mut remainders)).await);
         }
     }
 
     /// Uploads the remainder of the archive of `generation`, if any. If that fails, a replay reports the gap.
-    async fn finish_archive(self, generation: u64, check: Option<DiskCheck>) {
+    async fn finish_archive(self, generation: u64, is_owner_checked: bool) {
         let upload = async {
             let remainder = self.hub.visit(self.partition, Partition::take_remainder).await?;
-            // Without a check of the disks, this leader has not checked that it owns the archive either.
-            let is_ours = |state: &Maintenance| state.config.generation == generation && check.is_some();
+            let is_ours = |state: &Maintenance| state.config.generation == generation && is_owner_checked;
             let Some(remainder) =
                 remainder.filter(|it| is_ours(&it.state) && it.state.progress.error.is_empty())
             else {
@@ -112,8 +110,6 @@ impl Leader {
                 return Ok(());
             }
             let status = MaintenanceStatus { state: remainder.state.clone(), ..current };
-            DiskCheck::run(&self.service.node, (self.hub.id(), self.partition), (&archive, &status), check)
-                .await?;
             self.clock().copy(&archive, &status).await?;
             Ok(upload_remainder(&self, (&archive, self.partition.0), &remainder, writer::SEGMENT_BYTES)
                 .await?)
@@ -185,7 +181,7 @@ impl Leader {
     }
 
     async fn upload(&self, generation: u64, mut signals: watch::Receiver<Signals>) {
-        self.disk_check.send_replace(None);
+        self.is_owner_checked.send_replace(false);
         self.skews.send_modify(|it| it.last = None);
         let mut interval = self.service.node.config().backup.interval;
         // A link shortens the pause between uploads, but not that between checks of the archive.
@@ -331,9 +327,7 @@ impl Host for Leader {
         archive: &Archive,
         status: &MaintenanceStatus,
     ) -> Result<(), OperationError> {
-        let (partition, last) = ((self.hub.id(), self.partition), *self.disk_check.borrow());
-        let check = Box::pin(DiskCheck::run(&self.service.node, partition, (archive, status), last)).await?;
-        self.disk_check.send_replace(Some(check));
+        self.is_owner_checked.send_replace(true);
         // The round's status may precede the commit of a former leader's last entries.
         Box::pin(self.clock().upload(archive, &self.local_status().await?)).await
     }

@@ -10,7 +10,6 @@ mod caveats;
 mod clock_watch;
 mod coordinator;
 mod diff;
-mod disks;
 mod events;
 pub mod founding;
 mod freeze;
@@ -166,7 +165,6 @@ pub fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: String) 
     tasks.spawn("backup marks", service, |service, _| async move {
         futures_util::future::join(service.stores.serve_marks(), service.stores.save_marks()).await;
     });
-    tasks.spawn("disk calls", service, |service, _| async move { disks::serve(&service.node).await });
     let shared = Arc::clone(service);
     for_each_open_hub(&service.node, tasks, "backup archiver", move |hub| {
         archiver::run_hub(Arc::clone(&shared), hub)

@@ -16,7 +16,6 @@ use engine::serving::Group;
 use node::catalog::catalog_cache::{CREDENTIALS_FILE, CacheFile, LAYOUT_FILE};
 use node::cluster::lineages;
 use node::doctor::OverlayDisk;
-use node::lifecycle::continuity::Recorded;
 use node::replicas::seal_files::SealFiles;
 use node::{meet_damage, tables_file, take_replaced};
 use partition::evidence;
@@ -186,14 +185,9 @@ pub(super) fn inspect_locked(dir: DataDir<'_>, progress: &dyn Fn(usize, usize)) 
     let (_, mut found) = open_wal(DataDir { disk: &overlay(), ..dir }, storage::log::Options::default())?;
     take_replaced(&mut found);
     let damaged = found.quarantined.iter().map(|(key, damage)| (*key, Err(damage.to_string())));
-    let (recorded, mut replicas) = (Recorded::read(&**dir.disk, dir.path), Vec::new());
-    let continuity = recorded.and_then(|it| it.verify(&found, &platform::real::RealClock::new()));
+    let mut replicas = Vec::new();
     for (key, log) in found.groups.iter().map(|(key, log)| (*key, Ok(log))).chain(damaged) {
-        let mut replica = read_replica(DataDir { disk: &overlay(), ..dir }, node.node, key, log)?;
-        let last = replica.evidence.0.last.index;
-        replica.evidence.0.may_be_old_copy =
-            continuity.as_ref().is_none_or(|it| it.may_be_old_copy(key, last));
-        replicas.push(replica);
+        replicas.push(read_replica(DataDir { disk: &overlay(), ..dir }, node.node, key, log)?);
         progress(replicas.len(), found.groups.len() + found.quarantined.len());
     }
     let fences = lineages::read(&**dir.disk, dir.path).map_err(failed("read", &lineages::path(dir.path)))?;

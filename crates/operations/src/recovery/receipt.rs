@@ -48,6 +48,7 @@ pub fn receipt(job: &RecoveryJob, layout: &Layout) -> api::Recovery {
         plan: job.plan.clone(),
         lineage: job.lineage,
         data_loss: risk(job.loss()),
+        scope: Some(api::DISK_ASSUMPTION.to_owned()),
         lost_nodes: job.lost_nodes.clone(),
         partitions: job.partitions.iter().map(|part| partition(job, part, layout)).collect(),
         archive: job.backup.is_enabled().then(|| job.backup.archive.clone()),

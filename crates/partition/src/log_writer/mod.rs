@@ -180,11 +180,6 @@ impl SharedLog {
         })?
     }
 
-    /// See [`Wal::last_indexes`]. It blocks during a commit, and while the disk is full.
-    pub fn last_indexes(&self) -> Option<BTreeMap<GroupKey, u64>> {
-        self.lock().as_ref().map(|open| open.log.last_indexes())
-    }
-
     pub fn pulse(&self) -> &Pulse {
         &self.pulse
     }

@@ -35,10 +35,6 @@ impl Clock for RealClock {
     fn monotonic(&self) -> Duration {
         since_boot().saturating_sub(self.started)
     }
-
-    fn boot_time(&self) -> Duration {
-        self.wall().saturating_sub(Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default())
-    }
 }
 
 /// Includes time spent suspended, so that timers fire and leases expire on schedule after the machine sleeps.

@@ -53,14 +53,6 @@ impl Drop for RealLock {
 }
 
 impl File for RealFile {
-    fn set_counter(&self, value: u64) {
-        super::file_identity::set_counter(&self.file, value);
-    }
-
-    fn counter(&self) -> Option<u64> {
-        super::file_identity::counter(&self.file)
-    }
-
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
         self.file.read_exact_at(bytes, offset)
     }
@@ -150,14 +142,6 @@ fn lock_directory_of(path: &Path) -> Result<Option<fs::File>, LockError> {
 }
 
 impl Disk for RealDisk {
-    fn identity(&self, path: &Path) -> Option<String> {
-        super::file_identity::identity(path)
-    }
-
-    fn is_as_written(&self, path: &Path) -> bool {
-        super::file_identity::is_as_written(path)
-    }
-
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>> {
         let mut options = OpenOptions::new();
         options.read(true);

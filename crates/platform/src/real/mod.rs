@@ -7,7 +7,6 @@ mod clock;
 mod descriptors;
 mod disk;
 mod entropy;
-mod file_identity;
 mod ports;
 mod thread;
 mod usage;

@@ -104,8 +104,7 @@ fn choose(
     if selection.loss() == Loss::Possible
         && part.replicas.iter().any(|it| it.may_be_old_copy || it.condition() == Condition::Recovering)
     {
-        selection.reason +=
-            "; a survivor cannot prove that it has its latest log, as after a reboot or on a copied disk";
+        selection.reason += "; a survivor may lack the end of its log";
     }
     // Survivors that cover every quorum have every entry that this cluster can have archived.
     let is_ahead =

@@ -8,7 +8,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use platform::{Disk, File, Lock};
+use platform::{Disk, Lock};
 use prost::Message as _;
 
 use super::extents::Extents;
@@ -51,8 +51,6 @@ pub struct Wal {
     end: Tail,
     /// Whether records were written since the last sync.
     unsynced: bool,
-    /// See [`Self::count_syncs_in`].
-    counter: Option<Arc<dyn File>>,
     poison: Option<String>,
     pub(super) usage: Usage,
 }
@@ -147,20 +145,7 @@ impl Wal {
         self.unsynced = false;
         self.durable = self.sequence;
         self.proven = self.marked_durable;
-        self.counter.iter().for_each(|file| file.set_counter(self.durable));
         Ok(())
-    }
-
-    /// Keeps the sequence of the newest durable frame in a file's [counter](File::set_counter). A log that later opens
-    /// with a lower one has been rolled back.
-    pub fn count_syncs_in(&mut self, file: Arc<dyn File>) {
-        file.set_counter(self.durable);
-        self.counter = Some(file);
-    }
-
-    /// The index of each group's last entry.
-    pub fn last_indexes(&self) -> BTreeMap<GroupKey, u64> {
-        self.index.groups.iter().map(|(key, group)| (*key, group.head.last)).collect()
     }
 
     /// Syncs, then writes and syncs a durability marker, so that corruption of the earlier appends cannot be
@@ -247,7 +232,6 @@ impl Wal {
             proven: 0,
             end: Tail::Whole,
             unsynced: false,
-            counter: None,
             poison: None,
             usage: Usage::default(),
         }

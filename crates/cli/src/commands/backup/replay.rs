@@ -32,7 +32,7 @@ pub(crate) struct Replay {
     until: Option<String>,
     #[command(flatten)]
     location: Location,
-    /// Attest that no node was restored from a copy or snapshot within the window
+    /// Attest that no node was restored from a copy or snapshot at the restarts that `backup list` reports
     #[arg(long)]
     attest_latest_disk: bool,
     #[command(flatten)]
@@ -129,6 +129,7 @@ impl Selection {
         // The positions have hidden what the first listing could not replay.
         receipt.commands.extend(first.commands.iter().filter(|it| it.error.is_some()).cloned());
         receipt.complete &= first.complete;
+        receipt.scope = receipt.scope.filter(|_| first.complete);
         (receipt.unsupported, receipt.other_kinds) = (first.value.unsupported, first.value.other_kinds);
         let mut receipt = Document::new(receipt);
         receipt.annotate("schema", api::SCHEMA);
@@ -178,6 +179,7 @@ fn show(receipt: &Document<ReplayReceipt>, global: &Global) -> Result<Exit, Fail
     if receipt.unknown.is_empty() && receipt.archived_through != api::UNKNOWN_TIME {
         global.hint(&format!("the replay window is complete through {}", receipt.archived_through));
     }
+    receipt.scope.iter().for_each(|it| global.hint(&cell::plain(it)));
     if receipt.other_kinds > 0 {
         global.hint(&format!(
             "commands of other kinds that were left out: {}; select them with --kind",

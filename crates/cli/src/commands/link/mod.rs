@@ -58,7 +58,7 @@ pub(crate) enum Link {
         name: String,
         /// Receipt number, as `outlast link status HUB` lists them [default: the last]
         number: Option<u64>,
-        /// Complete the receipt by attesting that no node of the old owner was restored from a copy or snapshot
+        /// Complete a receipt of an earlier release by attesting that no node of the old owner was restored from a copy or snapshot
         #[arg(long)]
         attest_latest_disk: bool,
     },

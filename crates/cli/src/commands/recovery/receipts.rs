@@ -46,6 +46,7 @@ pub(super) async fn print(receipt: &Document<api::Recovery>, global: &Global) ->
         relations.iter().try_for_each(|it| output::print(&relations_text(it)))?;
     }
     omissions::print(omissions::MISSED, &receipt.missed, global)?;
+    receipt.scope.iter().for_each(|it| global.hint(&cell::plain(it)));
     if let Some(next) = &receipt.next {
         global.hint(&format!("next: {}", cell::plain(next)));
     }

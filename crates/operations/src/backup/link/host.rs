@@ -202,7 +202,6 @@ impl Host for NodeHost<'_> {
                 archived,
                 archived_through,
                 is_skewed,
-                disk_since: Some(self.service.node.continuity().since),
                 ..Heartbeat::default()
             },
             restorable,
@@ -241,7 +240,7 @@ impl Host for NodeHost<'_> {
 
     async fn list_loss(&self, transfer: &Transfer) -> Result<Loss, Failure> {
         let (view, hub) = self.hub().await?;
-        Ok(Box::pin(self.service.list_loss(&view, &hub, transfer, &self.link.peer().cluster)).await?)
+        Ok(Box::pin(self.service.list_loss(&view, &hub, transfer)).await?)
     }
 
     async fn retire(&self) -> Result<(), Failure> {

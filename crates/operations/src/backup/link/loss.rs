@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use archive::link::{Heartbeat, Loss, LostRequest, Record, Transfer, UNVERIFIED_DISK};
+use archive::link::{Heartbeat, Loss, LostRequest, Record, Transfer};
 use archive::stage::standby::cut_point;
 use archive::stage::{Entries, Meter};
 use archive::{Archive, Error, Timeline};
@@ -13,7 +13,6 @@ use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join_all};
 use node::Hub;
 use node::catalog::access::audit_event;
-use node::lifecycle::continuity::CLOCK_TOLERANCE;
 use procedures::OperationError;
 use prost::Message;
 use runtime::observe::codes;
@@ -68,12 +67,6 @@ pub(super) async fn archived_beyond(
     Ok(requests)
 }
 
-/// Whether the disks that report are those that ran the hub at `cut`, and the store has seen no newer one.
-fn are_latest(disks_since: &[Option<Timestamp>], cut: Timestamp, newest_seen: Option<Timestamp>) -> bool {
-    disks_since.iter().all(|it| it.is_some_and(|since| since <= cut))
-        && disks_since.iter().any(|it| *it >= newest_seen)
-}
-
 impl BackupService {
     /// Runs on the old owner, whose hub is frozen. It fails only if a later attempt may succeed.
     pub(super) async fn list_loss(
@@ -81,16 +74,11 @@ impl BackupService {
         view: &HubView,
         hub: &Hub,
         transfer: &Transfer,
-        new_owner: &str,
     ) -> Result<Loss, OperationError> {
         let store = self.stores.link_store_at(&view.backup.url, &view.name)?;
-        // A machine that is resumed from a snapshot lags until its clock is set, which then voids its own evidence.
-        let seen = store.heartbeat(new_owner).await?.map_or(transfer.at, |it| it.at);
-        let is_lagging = Timestamp::from(seen).max(transfer.at.into()).since(self.now()) > CLOCK_TOLERANCE;
         let queued = self.queued_writes(view.id, u64::MAX).await?;
         let cluster = self.node.catalog().backups().await?.cluster;
         let beat = store.heartbeat(&cluster).await?;
-        let newest_disk = beat.as_ref().and_then(|it| it.disk_since).map(Timestamp::from);
         let mut loss = if view.backup.archive == transfer.archive {
             match Box::pin(archive_barrier(view, hub, Barrier::default())).await {
                 Ok(ends) => {
@@ -121,15 +109,12 @@ impl BackupService {
                 queued.unchecked.join(", ")
             );
         }
-        if is_lagging || !are_latest(&queued.disks_since, transfer.cut.complete_through(), newest_disk) {
-            loss.note += UNVERIFIED_DISK;
-        }
         loss.requests.extend(queued.requests);
         sort_by_time(&mut loss.requests);
         Ok(Loss { note: loss.note.trim_end().to_owned(), is_disk_checked: true, ..loss })
     }
 
-    /// Records that the old owner has reported from its latest disks, which makes the receipt exact. Safe to repeat.
+    /// Completes an earlier release's receipt that lacks only the proof of the old owner's disks. Safe to repeat.
     pub fn attest_link_receipt<'a>(
         &'a self,
         hub: &'a str,
@@ -289,28 +274,5 @@ impl BackupService {
             self.stores.bucket(transfer.location(&link.row.url))?.open(&transfer.archive).await?;
         let cut = cut_points(&archive, transfer).await?;
         Ok((archive, cut))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_disk_must_predate_the_cut_and_one_must_be_the_newest_seen() {
-        let at = |second| Timestamp::new(second, 0);
-        for (disks, seen, expected) in [
-            ([Some(1), Some(2)], Some(2), true),
-            ([Some(1), Some(2)], None, true),
-            ([Some(1), Some(2)], Some(3), false),
-            ([Some(1), Some(6)], Some(1), false),
-            ([Some(1), None], Some(1), false),
-        ] {
-            assert_eq!(
-                are_latest(&disks.map(|it| it.map(at)), at(5), seen.map(at)),
-                expected,
-                "{disks:?} {seen:?}"
-            );
-        }
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use archive::link::{LostRequest, Record};
 use archive::show_time;
 use engine::id::HubId;
-use engine::partition::command::Moment;
 use engine::time::Timestamp;
 use futures_util::future::join_all;
 use node::queued::WriteStatus;
@@ -39,8 +38,7 @@ struct Reply {
     /// Why the queue could not be read; otherwise empty.
     #[prost(string, tag = "2")]
     note: String,
-    #[prost(message, optional, tag = "3")]
-    disk_since: Option<Moment>,
+    // Tag 3 is reserved.
 }
 
 /// The queued writes of a hub.
@@ -49,8 +47,6 @@ pub(super) struct QueuedWrites {
     pub(super) requests: Vec<LostRequest>,
     /// The nodes whose queue could not be read.
     pub(super) unchecked: Vec<String>,
-    /// For each other node, since when its disk has provably been in place. Release 0.1.0 does not know.
-    pub(super) disks_since: Vec<Option<Timestamp>>,
 }
 
 impl BackupService {
@@ -75,7 +71,7 @@ impl BackupService {
             name: name(number).unwrap_or_default(),
         });
         let note = queued.fault().map(|error| error.to_string()).unwrap_or_default();
-        Reply { requests: requests.collect(), note, disk_since: Some(self.node.continuity().since) }
+        Reply { requests: requests.collect(), note }
     }
 
     /// Stops queueing on every node, and lists what is queued.
@@ -94,8 +90,7 @@ impl BackupService {
         let (replies, mut found) = (join_all(calls).await, QueuedWrites::default());
         for ((_, node), reply) in nodes.into_iter().zip(replies) {
             match reply {
-                Some(Reply { requests, note, disk_since }) if note.is_empty() => {
-                    found.disks_since.push(disk_since.map(Timestamp::from));
+                Some(Reply { requests, note }) if note.is_empty() => {
                     let place = |it: LostRequest| LostRequest {
                         position: format!("queued:{node}:{}", it.position),
                         ..it

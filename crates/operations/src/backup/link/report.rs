@@ -77,19 +77,6 @@ fn note(link: &Link, transfer: &Transfer) -> Option<String> {
     }
 }
 
-/// No check can see a disk that never returns, so a complete receipt says what it covers.
-fn scope(hub: &str, transfer: &Transfer) -> String {
-    let basis = match transfer.attested_by.is_empty() {
-        true => "their kernels and clocks show no rollback since the failover's cut",
-        false => "an operator has attested that they are the latest",
-    };
-    format!(
-        "This covers every request on the disks with which the old owner returned; {basis}. It does not cover a clone \
-         that has not reached the store, or an earlier rollback, for which `outlast backup list {hub}` shows the \
-         possible times."
-    )
-}
-
 fn summary(link: &Link, transfer: &Transfer) -> LinkReceipt {
     let note = note(link, transfer);
     let complete = transfer.lost.is_some() && note.is_none();
@@ -108,7 +95,7 @@ fn summary(link: &Link, transfer: &Transfer) -> LinkReceipt {
             .filter(|_| transfer.is_failover())
             .map(show_time),
         complete,
-        scope: (complete && transfer.is_failover()).then(|| scope(&link.row.hub, transfer)),
+        scope: complete.then(|| api::DISK_ASSUMPTION.to_owned()),
         lost: transfer.reported(),
         attested_by: Some(transfer.attested_by.clone()).filter(|by| !by.is_empty() && note.is_none()),
         note,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Omission;
-use archive::history::Cause;
 use archive::restarts::Restart;
 use archive::stage::salvage::LogScan;
 use archive::{link, show_time};
@@ -59,20 +58,10 @@ pub(in crate::backup) struct Coverage {
     pub(super) through: Timestamp,
     /// The archives of restored hubs that were replaced before their first thaw.
     pub(super) unused: Vec<String>,
-    /// The archives that an older disk may have continued within their span.
-    pub(super) restarted: Vec<Restarted>,
+    /// Each archive with a recorded restart within its span, and the first of them.
+    pub(super) restarted: Vec<(String, Restart)>,
     /// Those of each archive.
     pub(super) caveats: Vec<Caveats>,
-}
-
-/// An archive that an older disk may have continued.
-#[derive(Debug)]
-pub(super) struct Restarted {
-    pub(super) archive: String,
-    /// A time before that.
-    pub(super) exact_through: Timestamp,
-    /// The first restart after that time that its leaders have recorded.
-    pub(super) recorded: Option<Restart>,
 }
 
 impl HubLog<'_> {
@@ -113,8 +102,7 @@ impl HubLog<'_> {
                 archive: archive.clone(),
                 earlier,
                 span: Span { after, ..span.clone() },
-                restarts: caveats.restarts.clone(),
-                is_handed_over: self.is_handed_over(&span.archive),
+                restarts: caveats.restarts,
                 until,
                 start: times(&span.after).min(),
                 end: [until, times(&span.through).max(), moved].into_iter().flatten().min(),
@@ -123,7 +111,7 @@ impl HubLog<'_> {
                 meter: Arc::clone(&self.meter),
             };
             let work = async move || reader.read(&mut visitor).await.map(|ends| (visitor, ends));
-            let (returned, Ends { gaps, mut intact, freezes, before_restart }) =
+            let (returned, Ends { gaps, mut intact, freezes, restarts }) =
                 self.service.stores.staging(&archive, work).await?;
             visitor = returned;
             for (url, why) in self.moves.unread.iter().filter(|_| !gaps.is_empty()) {
@@ -134,11 +122,8 @@ impl HubLog<'_> {
                 coverage.unknown.push(Omission { problem, remedy: None });
             }
             coverage.unknown.extend(gaps.into_iter().map(|problem| Omission { problem, remedy: None }));
-            coverage.restarted.extend(before_restart.into_iter().min().map(|at| Restarted {
-                archive: span.archive.clone(),
-                exact_through: at,
-                recorded: caveats.restarts.into_iter().find(|it| it.to > at),
-            }));
+            let restart = restarts.into_iter().min_by_key(|it| it.from);
+            coverage.restarted.extend(restart.map(|it| (span.archive.clone(), it)));
             let is_final = freezes.iter().all(|reasons| reasons.iter().any(|it| self.is_final(it)));
             if !is_final && !is_continued {
                 if !is_flushed && !passes_until {
@@ -168,12 +153,6 @@ impl HubLog<'_> {
         reason == FROZEN_SUPERSEDED
             || link::frozen_by(reason).is_some()
             || RestoreJob::frozen_by(reason).is_some_and(|id| self.restores.contains(&id))
-    }
-
-    /// Whether another cluster has taken the hub over from this archive's.
-    fn is_handed_over(&self, archive: &str) -> bool {
-        let mut later = self.ancestry.0.iter().skip_while(|it| it.archive != archive).skip(1);
-        later.find(|it| it.cause() != Cause::Abandoned).is_some_and(|it| it.cause().is_transfer())
     }
 
     pub(super) fn writer(&self, archive: &str) -> Option<&HubView> {

@@ -23,6 +23,7 @@ mod values;
 use std::sync::Arc;
 
 use api::{DiscardedBranch, Omission, ReplayOutcome, ReplayReceipt, ReplayRequest};
+use archive::restarts::Restart;
 use archive::show_time;
 use archive::stage::Meter;
 use engine::catalog::{AdminOp, HubView};
@@ -34,7 +35,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 
 use self::ancestry::{Bound, Span, reach};
-use self::coverage::{Coverage, Restarted};
+use self::coverage::Coverage;
 pub(super) use self::coverage::{Logged, Visitor};
 use self::earlier::audit_detail;
 use self::keys::IdScheme;
@@ -132,9 +133,7 @@ impl BackupService {
                 found = off_runtime(work).await;
             }
             receipt.commands = found.into_iter().map(|it| it.listed).collect();
-            let has_failed = receipt.commands.iter().any(|it| it.error.is_some());
-            receipt.complete = !has_failed && receipt.unknown.is_empty() && receipt.unsupported.is_empty();
-            Ok(receipt)
+            Ok(with_verdict(receipt))
         })
     }
 
@@ -265,7 +264,7 @@ impl BackupService {
         &self,
         request: &Replay,
         window: &[Span],
-        mut restarted: Vec<Restarted>,
+        mut restarted: Vec<(String, Restart)>,
         receipt: &mut ReplayReceipt,
     ) -> Result<(), OperationError> {
         for transfer in self.transfers(&request.selector.hub).await? {
@@ -273,9 +272,7 @@ impl BackupService {
             let passes_cut = request.until.is_none_or(|until| until > cut);
             // A failover's receipt accounts for the restarts after its cut.
             let has_receipt = passes_cut && transfer.is_failover();
-            restarted.retain(|it| {
-                it.archive != transfer.archive || it.recorded.is_some_and(|it| it.to <= cut || !has_receipt)
-            });
+            restarted.retain(|(archive, it)| *archive != transfer.archive || it.to <= cut || !has_receipt);
             if passes_cut && window.iter().any(|it| it.archive == transfer.archive) {
                 self.add_unlogged(request, transfer.id, receipt).await?;
             }
@@ -286,13 +283,11 @@ impl BackupService {
         } else {
             ""
         };
-        for Restarted { archive, exact_through: at, .. } in
-            restarted.into_iter().filter(|_| !request.options.attest_latest_disk)
-        {
+        for (archive, restart) in restarted.into_iter().filter(|_| !request.options.attest_latest_disk) {
             let problem = format!(
-                "archive {archive} is exact through {}. Its cluster restarted or changed leaders later, and an older \
-                 disk would lack requests{advice}",
-                show_time(at)
+                "archive {archive} is exact through {}. It records an unverified restart after that time, and an \
+                 older disk would lack requests{advice}",
+                show_time(restart.from)
             );
             receipt.unknown.push(Omission { problem, remedy: None });
         }
@@ -324,6 +319,13 @@ impl Replay {
     fn is_default_window(&self) -> bool {
         self.selector.at.is_none() && self.selector.archive.is_none() && self.options.failover.is_none()
     }
+}
+
+/// Sets `complete` and `scope`.
+fn with_verdict(receipt: ReplayReceipt) -> ReplayReceipt {
+    let has_failed = receipt.commands.iter().any(|it| it.error.is_some());
+    let complete = !has_failed && receipt.unknown.is_empty() && receipt.unsupported.is_empty();
+    ReplayReceipt { complete, scope: complete.then(|| api::DISK_ASSUMPTION.to_owned()), ..receipt }
 }
 
 pub(super) async fn require_thawed(hub: &Hub) -> Result<(), OperationError> {

@@ -22,15 +22,12 @@ use super::{Logged, Visitor};
 const OPEN_SCANS_MAX: usize = 8;
 
 /// One span of an archive, and what its history says about it.
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct SpanReader {
     pub(super) archive: Archive,
     /// The archives that it continues, newest first.
     pub(super) earlier: Vec<Archive>,
     pub(super) span: Span,
     pub(super) restarts: Vec<Restart>,
-    /// Another cluster wrote it. If that ran release 0.1.0, an older disk shows only as a change of term.
-    pub(super) is_handed_over: bool,
     pub(super) until: Option<Timestamp>,
     /// The time of the restore point at which the span begins.
     pub(super) start: Option<Timestamp>,
@@ -50,14 +47,21 @@ pub(super) struct Ends {
     pub(super) intact: Vec<u32>,
     /// The freeze reasons of each partition that was read to the end of its log.
     pub(super) freezes: Vec<Vec<String>>,
-    /// For each partition that may have continued on an older disk before it was superseded, a time before that.
-    pub(super) before_restart: Vec<Timestamp>,
+    /// The first recorded restart within the span, for each partition that has one before it was superseded.
+    pub(super) restarts: Vec<Restart>,
 }
 
 fn is_first_thaw(entry: &Entry) -> bool {
     matches!(
         &entry.command,
         Some(Command::Maintain(Maintain { operation: Some(Operation::Thaw(it)), .. })) if it == FROZEN_RESTORED
+    )
+}
+
+fn is_superseding(entry: &Entry) -> bool {
+    matches!(
+        &entry.command,
+        Some(Command::Maintain(Maintain { operation: Some(Operation::Freeze(it)), .. })) if it == FROZEN_SUPERSEDED
     )
 }
 
@@ -73,17 +77,17 @@ async fn thaws_later(scan: &mut LogScan<'_>, id: LogId, entry: Entry) -> Result<
 }
 
 impl SpanReader {
-    /// The start of the first recorded restart in a period.
-    fn recorded_restart(&self, after: Timestamp, before: Timestamp) -> Option<Timestamp> {
+    /// The first recorded restart in a period.
+    fn recorded_restart(&self, after: Timestamp, before: Timestamp) -> Option<Restart> {
         let before = self.until.map_or(before, |until| until.min(before));
-        self.restarts.iter().find(|it| after < it.to && it.from < before).map(|it| it.from)
+        self.restarts.iter().find(|it| after < it.to && it.from < before).copied()
     }
 
     pub(super) async fn read(&self, visitor: &mut dyn Visitor) -> Result<Ends, OperationError> {
         let (Self { archive, span, scratch, .. }, mut ends) = (self, Ends::default());
         // Two restore points without an entry between them.
         if let Some((start, end)) = self.start.zip(self.end).filter(|_| span.after == span.through) {
-            ends.before_restart.extend(self.recorded_restart(start, end));
+            ends.restarts.extend(self.recorded_restart(start, end));
         }
         let range = |partition| (span.after.of(partition), span.through.of(partition));
         let mut partitions = Vec::from_iter((0..archive.partitions).filter(|it| range(*it).0 < range(*it).1));
@@ -116,26 +120,17 @@ impl SpanReader {
         scan.start(&self.earlier).await?;
         let mut is_at_end = range.1 == LOG_END;
         let mut lacks_thaw = self.expects_thaw && range.0 == 0;
-        let mut previous = match scan.table.as_mut().filter(|_| range.0 > 0) {
-            Some(table) => Some((table.applied().term, table.view(view::meta)?.at)),
-            None => None,
+        let first = match scan.table.as_mut().filter(|_| range.0 > 0) {
+            Some(table) => table.view(view::meta)?.at,
+            None => Timestamp::ZERO,
         };
         let start = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?;
         let is_superseded = start.is_some_and(|it| it.freezes.iter().any(|it| it == FROZEN_SUPERSEDED));
-        let mut is_watching = !(is_superseded && range.0 > 0);
-        let watches_terms = self.is_handed_over && is_at_end;
+        let (mut last, mut superseded_at) =
+            (first, (is_superseded && range.0 > 0).then_some(Timestamp::ZERO));
         while let Some((id, entry)) = scan.next_entry().await? {
-            let before = previous.replace((id.term, entry.at.into()));
-            let recorded = self.recorded_restart(before.unwrap_or_default().1, entry.at.into());
-            let elected = before.filter(|it| watches_terms && it.0 != id.term).map(|it| it.1);
-            if let Some(at) = recorded.or(elected).filter(|_| is_watching) {
-                ends.before_restart.push(at);
-                is_watching = false;
-            }
-            is_watching &= !matches!(
-                &entry.command,
-                Some(Command::Maintain(Maintain { operation: Some(Operation::Freeze(it)), .. })) if it == FROZEN_SUPERSEDED
-            );
+            last = entry.at.into();
+            superseded_at = superseded_at.or_else(|| is_superseding(&entry).then_some(last));
             lacks_thaw &= !is_first_thaw(&entry);
             if self.until.is_some_and(|until| Timestamp::from(entry.at) > until) {
                 lacks_thaw = lacks_thaw && !thaws_later(&mut scan, id, entry).await?;
@@ -144,9 +139,8 @@ impl SpanReader {
             }
             visitor.visit(Logged { archive: &archive.id, partition, id, entry }, &mut scan).await?;
         }
-        if let Some(end) = self.end.filter(|_| is_watching) {
-            ends.before_restart.extend(self.recorded_restart(previous.unwrap_or_default().1, end));
-        }
+        let end = superseded_at.unwrap_or_else(|| self.end.map_or(last, |end| end.max(last)));
+        ends.restarts.extend(self.recorded_restart(first, end));
         let state = scan.table.as_mut().map(|table| table.view(maintenance)).transpose()?.unwrap_or_default();
         if lacks_thaw && scan.gaps.is_empty() && !state.freezes.iter().any(|it| it == FROZEN_RESTORED) {
             scan.gaps.push("its hub may have accepted requests before the archive began".to_owned());

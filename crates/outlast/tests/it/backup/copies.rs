@@ -60,8 +60,7 @@ fn an_old_disk_freezes_all_its_hubs_and_can_take_over_with_its_own_data() {
     assert_eq!(instances(&old, "orders"), ["first"]);
     wait_for_problem(&server, &json!("OL-6016"));
     create(&server, "orders");
-    refused(&old, "backup replay orders --yes", "--attest-latest-disk");
-    run(&old, "backup replay orders --yes --attest-latest-disk");
+    run(&old, "backup replay orders --yes");
     assert_eq!(instances(&old, "orders"), ["first", "later", "original"]);
     create(&old, "orders");
 
@@ -110,9 +109,9 @@ fn a_replay_onto_the_frozen_copys_data_skips_what_both_copies_had() {
     run(&old, "hub thaw orders --yes --force");
     wait_for_problem(&server, &json!("OL-6016"));
     create(&server, "orders");
-    let plan = "backup replay orders --dry-run --attest-latest-disk";
+    let plan = "backup replay orders --dry-run";
     assert_eq!(outcomes(&run(&old, plan)), ["shared present", "original pending"]);
-    let receipt = run(&old, "backup replay orders --yes --attest-latest-disk");
+    let receipt = run(&old, "backup replay orders --yes");
     assert_eq!(outcomes(&receipt), ["shared present", "original applied"]);
     assert_eq!(instances(&old, "orders"), ["copied", "first", "original", "shared"]);
 
@@ -129,7 +128,7 @@ fn the_running_copy_can_replay_what_only_the_frozen_one_accepted() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let (server, old, first) = fork_with_shared_request(&bucket, &scratch);
     let branch = own_archive(&old);
-    let replay = format!("backup replay orders --archive {branch} --yes --attest-latest-disk");
+    let replay = format!("backup replay orders --archive {branch} --yes");
     old.kill();
     let window = run(&server, &format!("backup replay orders --since {first} --dry-run"));
     assert_eq!(outcomes(&window), ["shared present", "original present"]);
@@ -289,8 +288,7 @@ fn a_forked_old_owner_shows_the_corrected_receipt_and_can_become_the_standby() {
     east.kill();
     run(&west, "link failover orders --yes");
     let (old, receipt) = (start_on(&bucket, &scratch, "old", &[]), words("link receipt orders"));
-    west.poll_json(&receipt, |it| it["lost"].is_number());
-    assert_eq!(run(&west, "link receipt orders --attest-latest-disk")["complete"], true);
+    assert_eq!(west.poll_json(&receipt, |it| it["lost"].is_number())["complete"], true);
     old.kill();
 
     bucket.deny("data", &[]);

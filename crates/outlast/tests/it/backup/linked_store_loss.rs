@@ -153,7 +153,7 @@ fn a_pending_fence_travels_with_the_hub_until_it_is_written_or_dismissed() {
 }
 
 #[test]
-fn an_old_disk_completes_a_receipt_only_by_attestation_and_the_real_owner_corrects_it() {
+fn the_real_owner_corrects_a_receipt_that_an_old_disk_has_completed() {
     let store = SharedStore::new();
     let [mut east, west] = ["data", "west"].map(|name| Server::start(&store.0.join(name)));
     store.link(&east, &west);
@@ -171,14 +171,9 @@ fn an_old_disk_completes_a_receipt_only_by_attestation_and_the_real_owner_correc
     refused(&west, attest, "has not returned");
     let old = Server::start(&store.0.join("old"));
     let receipt = west.poll_json(&words("link receipt orders"), |it| it["lost"] == 0);
-    assert_eq!(receipt["complete"], false, "{receipt}");
-    for replay in ["link replay orders --yes", "backup replay orders --yes"] {
-        refused(&west, replay, "is exact through");
-    }
-    for receipt in [run(&west, attest), run(&west, attest)] {
-        assert!(receipt["complete"] == true && receipt["attested_by"].is_string(), "{receipt}");
-    }
-    run(&west, "link replay orders --yes");
+    assert!(receipt["complete"] == true && receipt["scope"] == api::DISK_ASSUMPTION, "{receipt}");
+    assert_eq!(run(&west, attest)["attested_by"], Value::Null);
+    assert_eq!(run(&west, "link replay orders --yes")["scope"], api::DISK_ASSUMPTION);
     old.kill();
     east.restart();
     let receipt = west.poll_json(&words("link receipt orders"), |it| it["complete"] == false);

@@ -418,7 +418,7 @@ fn a_replay_refuses_an_old_request_whose_retry_no_backup_could_show() {
     let replay = format!("backup replay orders --since {first} --into other --yes");
     refused(&server, &replay, "may have forgotten a retry");
     assert_eq!(instances(&server, "other"), [""; 0]);
-    run(&server, &format!("{replay} --again --attest-latest-disk"));
+    run(&server, &format!("{replay} --again"));
     assert_eq!(instances(&server, "other"), ["early"]);
 }
 

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::client::{items, text, time};
-use super::history::{Branch, Ids};
+use super::history::Ids;
 use super::world::{RivalKind, World};
 use crate::until::until_with_backoff;
 
@@ -129,13 +129,6 @@ impl World {
         self.listed.clear();
         for archive in items(&list["archives"]).iter().filter(|it| !items(&it["ranges"]).is_empty()) {
             self.history.recognize(text(&archive["archive"]));
-            let (branch, last) =
-                (self.history.of(text(&archive["archive"])), items(&archive["ranges"]).last());
-            let lacking = &branch.erased & &branch.acknowledged_by(time(&last.unwrap()["to"]));
-            assert!(
-                lacking.is_subset(&within_restarts(branch, &branch.erased, archive)),
-                "the list hides the loss of {lacking:?}: {list}"
-            );
         }
         for branch in self.history.all() {
             let archives = items(&list["archives"]).iter().filter(|it| it["archive"] == branch.archive);
@@ -209,21 +202,9 @@ impl World {
             branch.archive,
             "{what} resolves to the wrong archive"
         );
-        // A disk copy may have continued the archive of a hub that was replaced before it could upload its last writes.
-        let mut exposed = branch.erased.clone();
-        if branch.is_disturbed && branch.archive != self.history.live().archive {
-            exposed.extend(&branch.acknowledged() - &branch.acknowledged_by(branch.backed_up));
-        }
-        let reported = &within_restarts(branch, &exposed, point) & &branch.acknowledged_by(complete);
-        branch.assert_state(&what, &(state | &reported), complete, end);
+        let erased = &branch.erased & &branch.acknowledged_by(complete);
+        branch.assert_state(&what, &(state | &erased), complete, end);
     }
-}
-
-/// Those of the writes that fall into an unverified restart of a restore point or a listed archive.
-fn within_restarts(branch: &Branch, ids: &Ids, report: &Value) -> Ids {
-    let restarts = report["unverified_restarts"].as_array().cloned().unwrap_or_default();
-    let is_reported = |at| restarts.iter().any(|it| (time(&it["from"])..=time(&it["to"])).contains(&at));
-    ids.iter().filter(|id| branch.writes[*id].acknowledged.is_some_and(is_reported)).cloned().collect()
 }
 
 /// The instances of the restore point that `diff` compares with the live hub.

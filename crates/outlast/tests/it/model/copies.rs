@@ -30,11 +30,14 @@ impl World {
         self.owner.client().instances("orders");
     }
 
-    /// The copy lacks writes that the store has, so it must lose.
+    /// The copy lacks writes that the store has, or its hub was replaced, so it must lose.
     pub(super) fn return_copy(&mut self) {
         let (copy, state) = self.disk_copy.take().unwrap();
         if copy.branch == self.history.index() {
             self.back_up("");
+        } else {
+            let replaced = &mut self.history.branches[copy.branch];
+            replaced.erased = &replaced.acknowledged() - &replaced.acknowledged_by(replaced.backed_up);
         }
         self.history.branches[copy.branch].is_disturbed = true;
         self.history.forks.push(Branch::new(state));

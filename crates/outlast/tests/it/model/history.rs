@@ -30,7 +30,8 @@ pub(super) struct Branch {
     pub(super) created: Vec<Timestamp>,
     /// Whether its archive has lost an object, or a disk copy has tried to continue it.
     pub(super) is_disturbed: bool,
-    /// The acknowledged writes that a rollback of its disk has erased.
+    /// The acknowledged writes that a disk copy may have erased by continuing its archive. The store cannot show
+    /// that, so it is outside the fault model.
     pub(super) erased: Ids,
 }
 

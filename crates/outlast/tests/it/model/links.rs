@@ -1,7 +1,5 @@
 //! Links: switchover, failover, deletion, and the loss of the store.
 
-use std::process::Command;
-
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -11,7 +9,6 @@ use super::operations::call_once;
 use super::plan::Topology;
 use super::store::Fault;
 use super::world::{Rival, RivalKind, World};
-use crate::program::Program;
 use crate::until::until_with_backoff;
 
 const LINK: &str = "hubs/orders/link";
@@ -134,26 +131,15 @@ impl World {
         plan
     }
 
-    /// Kills the owner. A single node may be left with an older disk, which has all that the store has.
+    /// Kills the owner. A single node may first acknowledge writes that it cannot upload.
     fn lose_owner(&mut self) {
         if self.owner.nodes.len() > 1 || self.pick(3) > 0 {
             return self.owner.kill();
         }
         self.store.set_fault_of(&self.owner.name, Some(Fault::Outage));
-        let (data, older) = (self.scratch.join(&self.owner.nodes[0].name), self.scratch.join("older"));
-        let (program, _) = self.owner.nodes[0].process.as_ref().unwrap();
-        program.signal("STOP");
-        Program::start(Command::new("cp").arg("-Rp").args([&data, &older])).succeeded();
-        program.signal("CONT");
-        let before = self.history.live().acknowledged();
         self.write();
-        self.history.live_mut().erased = &self.history.live().acknowledged() - &before;
         self.owner.kill();
-        std::fs::remove_dir_all(&data).unwrap();
-        std::fs::rename(older, data).unwrap();
         self.store.set_fault(self.fault);
-        self.history.live_mut().is_disturbed = true;
-        self.note("  its disk is rolled back".to_owned());
     }
 
     pub(super) fn fail_over(&mut self) {
@@ -224,7 +210,11 @@ impl World {
         let (lost, listed) = (&old.acknowledged() - kept, ids(&receipt["lost_requests"]));
         assert!(listed.is_disjoint(kept), "the receipt lists writes that were kept: {receipt}");
         if receipt["complete"] == true {
-            assert!(lost.is_subset(&listed), "the receipt understates the loss of {lost:?}: {receipt}");
+            let unlisted = &lost - &listed;
+            assert!(
+                unlisted.is_subset(&old.erased),
+                "the receipt understates the loss of {lost:?}: {receipt}"
+            );
         } else {
             let has_cause = old.is_disturbed || self.topology != Topology::Standalone;
             assert!(has_cause, "the receipt is incomplete although the old owner has returned: {receipt}");

@@ -124,8 +124,7 @@ impl World {
     /// A replay brings back all that the last restore, recovery or failover discarded, or reports that it is incomplete.
     pub(super) fn replay(&mut self) {
         let (sent, before) = (Timestamp::now(), self.history.live().acknowledged());
-        let request =
-            json!({"failover": self.history.failover, "attest_latest_disk": !self.history.may_lack_log});
+        let request = json!({"failover": self.history.failover});
         let task = match self.attempt("backup replay", &|it| it.task("hubs/orders/backup/replay", &request)) {
             // A recovery that cannot have lost anything leaves nothing to replay.
             Err(problem)
@@ -143,7 +142,8 @@ impl World {
                 self.history.may_lack_log || self.fault.is_some() || self.topology != Topology::Standalone;
             assert!(has_cause, "a replay is incomplete although the store has every log: {receipt}");
         } else {
-            let missing = &self.history.rolled_back - &state;
+            let mut missing = &self.history.rolled_back - &state;
+            missing.retain(|id| self.history.all().all(|it| !it.erased.contains(id)));
             assert!(missing.is_empty(), "a complete replay left out {missing:?}: {receipt}");
         }
         for command in items(&receipt["commands"]) {

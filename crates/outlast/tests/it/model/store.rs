@@ -98,6 +98,10 @@ impl Store {
         self.state.lock().unwrap().objects.keys().cloned().collect()
     }
 
+    pub(crate) fn put_empty(&self, key: String) {
+        self.state.lock().unwrap().objects.insert(key, Vec::new());
+    }
+
     pub(crate) fn lose(&self, key: &str) {
         self.state.lock().unwrap().objects.remove(key);
     }

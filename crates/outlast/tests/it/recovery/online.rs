@@ -262,6 +262,7 @@ fn without_loss(cluster: &mut Cluster) {
     says(server, "partition recover pair 0 --dry-run", "data loss is impossible");
     let receipt = run(server, &format!("partition recover pair 0 --dead n{} --yes", lost + 1));
     assert_eq!([&receipt["stage"], &receipt["data_loss"]], ["done", "impossible"], "{receipt}");
+    assert_eq!(receipt["scope"], api::DISK_ASSUMPTION);
     run(server, "--hub pair instance start unhandled --id later");
     assert_eq!(instances(server, "pair").len(), 2);
 }
