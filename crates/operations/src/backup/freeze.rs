@@ -13,16 +13,14 @@ use engine::partition::maintenance::{
 use futures_util::future::BoxFuture;
 use node::Hub;
 use node::catalog::access::audit_event;
-use node::catalog::layout::VotersOf;
 use procedures::OperationError;
 use runtime::observe::codes;
 
+use super::activation::{Voters, count_under_replicated};
 use super::history::{Blocker, Ownership, SourceCheck, fork_error};
 use super::manage::{self, HubBackup};
 use super::{BackupService, require_cluster_version};
 
-/// How long a leader has to report its voters.
-const VOTERS_WAIT: Duration = Duration::from_secs(3);
 /// Writes never wait for the store, so neither does a thaw that takes nothing over.
 const HISTORY_WAIT: Duration = Duration::from_secs(3);
 
@@ -87,14 +85,12 @@ impl BackupService {
                     next.as_deref().unwrap_or("wait for it or cancel it")
                 )));
             }
-            let (is_restored, mut under_replicated) = (reasons.contains(FROZEN_RESTORED), 0);
-            if is_restored && self.node.is_one_of_several() {
-                let layout =
-                    self.node.layout_with_voters(&VotersOf::Hub(name.to_owned()), VOTERS_WAIT).await?;
-                let voters = |partition| layout.voters.get(&(view.id, partition)).map_or(0, Vec::len);
-                under_replicated =
-                    hub.partition_ids().filter(|it| voters(*it) < view.replicas_min as usize).count();
-            }
+            let is_restored = reasons.contains(FROZEN_RESTORED);
+            let under_replicated = if is_restored {
+                count_under_replicated(&self.node, &view, Voters::Minimum).await?
+            } else {
+                0
+            };
             let supersedes = view.origin.clone().filter(|origin| origin.supersedes && is_restored);
             let SourceCheck { blocker, warnings } = match &supersedes {
                 Some(origin) => self.check_takeover(&view, origin).await?,

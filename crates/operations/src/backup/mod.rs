@@ -4,6 +4,7 @@
 //! (`coordinator`), and verifies and prunes archives (`verifier`). One node stages each restore (`restore`). Formats, cuts
 //! and replay are in the `archive` crate, and the steps of uploads and restores in `procedures`.
 
+mod activation;
 mod archiver;
 mod blocking;
 mod caveats;
@@ -54,6 +55,7 @@ use procedures::OperationError;
 use runtime::tasks::Supervisor;
 use tokio::sync::{Semaphore, watch};
 
+pub(crate) use activation::DescriptorUpload;
 pub(crate) use blocking::off_runtime;
 pub use diff::{DiffTarget, SAMPLES};
 pub use freeze::Thaw;

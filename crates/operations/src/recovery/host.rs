@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use archive::stage::recovery::SealedLog;
 use engine::catalog::HubView;
@@ -19,10 +18,7 @@ use procedures::OperationError;
 use procedures::recovery::RecoveryHost;
 
 use super::sealed_logs;
-use crate::backup::{JobHost, awaits_takeover};
-
-/// A store outage must not block the thaw. The backup coordinator uploads the descriptor later.
-const DESCRIPTOR_WAIT: Duration = Duration::from_secs(3);
+use crate::backup::{DescriptorUpload, JobHost, awaits_takeover};
 
 impl JobHost {
     /// Soft-deleted hubs are recovered too.
@@ -104,8 +100,7 @@ impl RecoveryHost for JobHost {
     async fn resume_backup(&self, view: &HubView) -> Result<(), OperationError> {
         let hub = self.hub(view.id)?;
         if view.backup.is_enabled() && !awaits_takeover(view, &hub).await? {
-            drop(tokio::time::timeout(DESCRIPTOR_WAIT, Box::pin(self.stores.describe(view))).await);
-            hub.maintain_all(&Operation::Configure(view.backup.clone())).await?;
+            self.stores.start_backup(view, &hub, DescriptorUpload::Attempted).await?;
         }
         Ok(())
     }

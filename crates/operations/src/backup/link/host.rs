@@ -11,23 +11,21 @@ use archive::link::{
 use archive::objects::{Claim, Descriptor};
 use archive::skews::Skew;
 use engine::catalog::backup::{CutPoint, LinkRow, LinkStep, Origin, Promotion};
-use engine::catalog::{CreateHub, HubView, NodeState};
+use engine::catalog::{CreateHub, HubView};
 use engine::partition::feed::Lifecycle;
 use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation, forked_archive};
 use engine::time::Timestamp;
-use node::catalog::layout::VotersOf;
 use node::{Hub, HubError};
 use partition::maintenance::MaintenanceStatus;
-use partition::messages::Unavailable;
 use procedures::OperationError;
 use runtime::observe::codes;
 
 use super::stager::{Task, best_cut};
 use super::{Link, loss, monitor, observed, refused, unfenced};
 use crate::backup::BackupService;
+use crate::backup::activation::{DescriptorUpload, Voters, count_under_replicated};
 use crate::backup::manage::archive_barrier;
 
-const VOTERS_WAIT: Duration = Duration::from_secs(3);
 /// A partition without a leader must not delay the abort of a switchover.
 const FORK_CHECK_WAIT: Duration = Duration::from_secs(2);
 
@@ -113,24 +111,6 @@ impl NodeHost<'_> {
             "this cluster has taken over a linked task hub"
         );
         Ok(())
-    }
-
-    /// Whether every partition has `replicas_min` voters, or as many as the usable nodes allow.
-    async fn is_replicated(&self, view: &HubView, hub: &Hub) -> Result<bool, Unavailable> {
-        let node = &self.service.node;
-        if !node.is_one_of_several() || self.link.row.nodes.len() >= view.replicas_min as usize {
-            return Ok(true);
-        }
-        let layout =
-            Box::pin(node.layout_with_voters(&VotersOf::Hub(view.name.clone()), VOTERS_WAIT)).await?;
-        let usable = layout.nodes.iter().filter(|it| {
-            it.state == NodeState::Active
-                && layout.absent.bars(it.id).is_none()
-                && view.placement.bars(&it.fault_domain).is_none()
-        });
-        // Placement keeps a single replica in a cluster of two nodes.
-        let needed = if layout.nodes.len() < 3 { 1 } else { usable.count().min(view.replicas_min as usize) };
-        Ok(hub.partition_ids().all(|it| layout.voters.get(&(view.id, it)).map_or(0, Vec::len) >= needed))
     }
 }
 
@@ -294,16 +274,14 @@ impl Host for NodeHost<'_> {
     }
 
     async fn activate(&self) -> Result<bool, Failure> {
-        let (view, hub) = self.hub().await?;
-        // Before the first write, so that the hub never runs without its backup.
-        if self.link.row.offline.is_some() {
-            hub.maintain_all(&Operation::Configure(view.backup.clone()))
-                .await
-                .map_err(OperationError::from)?;
-        } else {
-            Box::pin(self.service.stores.publish_hub(&view.name)).await?;
-        }
-        if !self.is_replicated(&view, &hub).await.map_err(OperationError::from)? {
+        let ((view, hub), row, node) = (self.hub().await?, &self.link.row, &self.service.node);
+        let upload =
+            if row.offline.is_some() { DescriptorUpload::Skipped } else { DescriptorUpload::Required };
+        Box::pin(self.service.stores.start_backup(&view, &hub, upload)).await?;
+        // The standby's nodes are the first voters.
+        if row.nodes.len() < view.replicas_min as usize
+            && count_under_replicated(node, &view, Voters::Placeable).await.map_err(OperationError::from)? > 0
+        {
             return Ok(false);
         }
         hub.maintain_all(&Operation::Thaw(FROZEN_RESTORED.to_owned())).await.map_err(OperationError::from)?;

@@ -4,7 +4,7 @@ use archive::objects::Descriptor;
 use engine::catalog::backup::{
     Backups, Origin, RestoreJob, RestoreStage, RestoreStep, SetBackup, TAKEOVER_SINCE,
 };
-use engine::catalog::{Command, CreateHub, HubView, NodeState, PlacementPolicy};
+use engine::catalog::{Command, CreateHub, HubView, PlacementPolicy};
 use engine::id::NodeId;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
@@ -13,6 +13,7 @@ use node::catalog::layout::{Layout, ReplicasWanted};
 use procedures::OperationError;
 use runtime::observe::codes;
 
+use crate::backup::activation::count_usable_nodes;
 use crate::backup::{BackupService, JobHost, RestorePoint, publish, require_cluster_version};
 
 /// Added to the lineage of a source whose catalog cannot be asked, since it may have started later lineages.
@@ -259,13 +260,9 @@ impl BackupService {
 /// Warns, before anything is replaced, of a thaw that would wait for nodes.
 fn replica_warning(hub: &CreateHub, layout: &Layout) -> Option<String> {
     let policy = hub.placement.as_ref().unwrap_or(PlacementPolicy::ANYWHERE);
-    let usable = layout.nodes.iter().filter(|it| {
-        it.state == NodeState::Active
-            && layout.absent.bars(it.id).is_none()
-            && policy.bars(&it.fault_domain).is_none()
-    });
+    let usable = count_usable_nodes(layout, policy);
     // Placement keeps a single replica in a cluster of two nodes.
-    let possible = if layout.nodes.len() < 3 && hub.replicas_target >= 3 { 1 } else { usable.count() };
+    let possible = if layout.nodes.len() < 3 && hub.replicas_target >= 3 { 1 } else { usable };
     (possible < hub.replicas_min as usize).then(|| {
         format!(
             "Only {possible} of its minimum of {} replicas can be placed now. The thaw waits for more nodes, unless \
