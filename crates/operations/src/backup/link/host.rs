@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::Error;
 use archive::history::{Histories, LINK_CLAIMANT};
 use archive::link::{
     Failure, Heartbeat, Host, HubState, Loss, Member, Record, StandbyCut, Transfer, frozen_by,
 };
 use archive::objects::{Claim, Descriptor};
 use archive::skews::Skew;
-use engine::catalog::backup::{CutPoint, LinkRow, LinkStep, Origin, Promotion};
+use archive::{Archive, Error};
+use engine::catalog::backup::{CutPoint, LinkStep, Origin, Promotion};
 use engine::catalog::{CreateHub, HubView};
 use engine::partition::feed::Lifecycle;
 use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation, forked_archive};
@@ -71,21 +71,33 @@ impl NodeHost<'_> {
         Ok(Box::pin(self.service.fit(hub, &layout)).await?.0)
     }
 
-    /// Starts the new lineage in the tables on the row's nodes. Returns those that have finished.
-    pub(super) async fn promote_tables(
+    /// Starts the new lineage in the standby's tables, and creates the hub on the nodes that have finished.
+    ///
+    /// `archive` is `None` in a failover without the store, whose cut names no snapshots.
+    pub(super) async fn promote(
         &self,
-        row: &LinkRow,
         record: &Record,
         transfer: &Transfer,
-    ) -> Result<Vec<u64>, OperationError> {
-        let reports = self.service.call_stagers(row, record, Task::Promote(transfer.cut.clone())).await;
+        source: Descriptor,
+        archive: Option<&Archive>,
+    ) -> Result<(), OperationError> {
+        let (row, task) = (self.link.founders_row(), Task::Promote(transfer.cut.clone()));
+        let reports = self.service.call_stagers(&row, record, task).await;
         let founders: Vec<u64> = reports.iter().filter(|(_, it)| it.is_done).map(|(node, _)| *node).collect();
-        let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
-        error.filter(|_| founders.is_empty()).map_or(Ok(founders), Err)
+        if founders.is_empty() {
+            return reports.values().find_map(|it| OperationError::recorded(&it.error)).map_or(Ok(()), Err);
+        }
+        let cut = match archive {
+            Some(archive) => loss::cut_points(archive, transfer).await?,
+            None => {
+                transfer.cut.indexes.iter().map(|index| CutPoint { snapshot: 0, index: *index }).collect()
+            }
+        };
+        Box::pin(self.create_hub(source, transfer, cut, founders)).await
     }
 
     /// Creates the hub from the founders' tables.
-    pub(super) async fn create_hub(
+    async fn create_hub(
         &self,
         source: Descriptor,
         transfer: &Transfer,
@@ -265,12 +277,7 @@ impl Host for NodeHost<'_> {
         {
             return Err(OperationError::Superseded(row.hub.clone()).into());
         }
-        let founders = self.promote_tables(row, record, transfer).await?;
-        if founders.is_empty() {
-            return Ok(());
-        }
-        let cut = loss::cut_points(&archive, transfer).await?;
-        Ok(self.create_hub(descriptor, transfer, cut, founders).await?)
+        Ok(Box::pin(self.promote(record, transfer, descriptor, Some(&archive))).await?)
     }
 
     async fn activate(&self) -> Result<bool, Failure> {

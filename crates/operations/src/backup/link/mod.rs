@@ -80,6 +80,12 @@ impl Link {
         if self.is_owner() { &self.record.standby } else { &self.record.owner }
     }
 
+    /// The row with the nodes whose tables are promoted. A failover without the store has chosen them with its cut.
+    fn founders_row(&self) -> LinkRow {
+        let nodes = self.row.offline.as_ref().map_or(&self.row.nodes, |it| &it.holders).clone();
+        LinkRow { nodes, ..self.row.clone() }
+    }
+
     /// Whether this cluster still has a hub that is no longer the current one.
     fn is_superseded(&self) -> bool {
         self.view.as_ref().is_some_and(|view| !self.record.is_owned_by(&self.cluster, view.lineage().0))

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use api::{FailoverPlan, HubLink};
-use archive::link::{Host, Record, Request, StandbyCut, State, Transfer};
+use archive::link::{Host, Record, Request, StandbyCut, State};
 use archive::objects::Descriptor;
-use engine::catalog::backup::{CutPoint, LinkRow, LinkStep, OfflineFailover, OfflineStep};
+use engine::catalog::backup::{LinkRow, LinkStep, OfflineFailover, OfflineStep};
 use engine::time::Timestamp;
 use procedures::OperationError;
 
@@ -120,7 +120,10 @@ impl BackupService {
             (NodeHost { service: self, link }, link.row.offline.clone().unwrap_or_default().holders);
         match link.record.transfers.last().filter(|_| !holders.is_empty()) {
             None => self.choose_cut(&host).await?,
-            Some(transfer) if link.view.is_none() => self.found_offline(&host, transfer, holders).await?,
+            Some(transfer) if link.view.is_none() => {
+                let descriptor = self.stored_descriptor(link).await?;
+                Box::pin(host.promote(&link.record, transfer, descriptor, None)).await?;
+            }
             Some(transfer) if transfer.resumed_at.is_none() => {
                 if host.activate().await? {
                     let resumed = link.record.amend(|it| it.resumed_at = Some(self.now().into()));
@@ -147,26 +150,15 @@ impl BackupService {
         self.step_offline(link, &record, holders).await
     }
 
-    async fn found_offline(
-        &self,
-        host: &NodeHost<'_>,
-        transfer: &Transfer,
-        holders: Vec<u64>,
-    ) -> Result<(), OperationError> {
-        let (row, record) = (LinkRow { nodes: holders, ..host.link.row.clone() }, &host.link.record);
-        let reports = self.call_stagers(&row, record, Task::Status(())).await;
-        let Some(descriptor) = reports.into_values().find_map(|it| it.descriptor) else {
-            return Err(refused(format!(
+    /// The hub's definition, which the chosen nodes keep with their tables.
+    async fn stored_descriptor(&self, link: &Link) -> Result<Descriptor, OperationError> {
+        let reports = self.call_stagers(&link.founders_row(), &link.record, Task::Status(())).await;
+        reports.into_values().find_map(|it| it.descriptor).ok_or_else(|| {
+            refused(format!(
                 "the nodes with the newest copy do not respond; start them, or choose another copy with \
                  `outlast link failover {} --without-store`",
-                row.hub
-            )));
-        };
-        let founders = host.promote_tables(&row, record, transfer).await?;
-        if founders.is_empty() {
-            return Ok(());
-        }
-        let cut = transfer.cut.indexes.iter().map(|index| CutPoint { snapshot: 0, index: *index }).collect();
-        host.create_hub(descriptor, transfer, cut, founders).await
+                link.row.hub
+            ))
+        })
     }
 }
