@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use engine::time::Timestamp;
-use futures_util::future::{BoxFuture, join_all, try_join, try_join_all};
+use futures_util::future::{BoxFuture, try_join, try_join_all};
 
 use crate::download::Download;
 use crate::layout::parse_index;
@@ -55,22 +55,6 @@ impl Bucket {
             .iter()
             .filter_map(|it| parse_index(it.name.strip_prefix(cluster)?.strip_prefix('-')?))
             .collect())
-    }
-
-    /// The readable ones of a cluster's newest snapshots, oldest first.
-    pub(crate) async fn recent_catalogs(&self, cluster: &str) -> Result<Vec<CatalogSnapshot>, Error> {
-        let numbers = self.catalog_numbers(cluster).await?;
-        let recent = numbers.iter().skip(numbers.len().saturating_sub(KEPT_MIN));
-        let reads: Vec<_> = recent.map(|it| self.intact_catalog(path(cluster, *it))).collect();
-        let mut snapshots = Vec::new();
-        for read in join_all(reads).await {
-            match read {
-                // An upgraded cluster may have begun to encrypt or to write a later format, and old ones may be tiered.
-                Err(Error::Newer(_) | Error::Key(_) | Error::ArchiveTier(_)) => {}
-                read => snapshots.extend(read?),
-            }
-        }
-        Ok(snapshots)
     }
 
     /// Reads every snapshot of a cluster. Returns an error for each that is corrupt.

@@ -1,33 +1,19 @@
-//! Two copies of one cluster on one archive: the evidence, and which copy continues.
+//! The evidence that two copies of one cluster write one archive.
 //!
 //! Segments are create-only, so each partition's archived log ends with the entries of one copy. A copy that finds
-//! another's segment gives way, and records its [`Position`] in every partition. If the copies were first in different
-//! partitions, both find one. The last to decide then lacks only segments of copies that have given way, and continues.
-//! Restore points do not depend on any of this: see [`frontier`](crate::frontier).
+//! another's segment freezes. Restore points do not depend on that: see [`frontier`](crate::frontier).
 
 use engine::partition::command::Moment;
 use engine::partition::maintenance::{EntryHeader, Operation};
 use engine::time::Timestamp;
 use prost::Message;
 
-use crate::history::History;
 use crate::listing::Listing;
 use crate::objects::{LogEntry, Segment};
 use crate::{Archive, Error, writer};
 
 /// How many damaged objects at the end of a log are passed over.
 const DAMAGED_MAX: usize = 4;
-
-/// The segments of one partition that a copy may have uploaded.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Position {
-    /// Those that start at or before this index.
-    #[prost(uint64, tag = "1")]
-    pub upto: u64,
-    /// Also the next one, if its first command has this time. Its upload may still be in flight.
-    #[prost(message, optional, tag = "2")]
-    pub next: Option<Moment>,
-}
 
 /// An intact segment. A damaged object is never evidence of a second writer.
 #[derive(Debug, Clone)]
@@ -72,34 +58,9 @@ impl FoundSegment {
             Some((index, at))
         })
     }
-
-    /// The position of its writer just before the upload.
-    pub fn position(&self) -> Position {
-        Position { upto: self.first - 1, next: self.commands().next().map(|it| it.1) }
-    }
 }
 
-/// The time of the earliest [fork marker](writer::mark_forked).
+/// The time of the earliest [fork marker](writer::mark_forked), which cluster versions 5 and 6 write.
 pub async fn mixed_from(archive: &Archive) -> Result<Option<Timestamp>, Error> {
     Ok(archive.times("forks").await?.first().map(|it| it.0))
-}
-
-impl History {
-    /// Whether a copy continues the hub. `foreign` holds, by partition, the position of the newest segment of `archive`
-    /// if another copy wrote it. A copy without any is stale by the evidence of another hub.
-    pub fn survives_fork(&self, archive: &str, foreign: &[Option<Position>]) -> bool {
-        let is_abandoned = |partition: usize, segment: Position| {
-            let losers = self.records.iter().filter(|it| it.parent == archive);
-            losers
-                .filter_map(|it| it.positions.get(partition))
-                .any(|it| segment.upto < it.upto || (segment == *it && it.next.is_some()))
-        };
-        self.head().archive == archive
-            && self.claim.is_none()
-            && foreign.iter().any(Option::is_some)
-            && foreign
-                .iter()
-                .enumerate()
-                .all(|(partition, it)| it.is_none_or(|it| is_abandoned(partition, it)))
-    }
 }

@@ -37,6 +37,9 @@ pub struct Descriptor {
     /// The hub's pending fences, which its next owner inherits.
     #[prost(message, repeated, tag = "103")]
     pub fences: Vec<engine::catalog::backup::PendingFence>,
+    /// The writer's `backup.interval`, which determines how soon it notices a takeover; 0 before cluster version 7.
+    #[prost(uint64, tag = "104")]
+    pub interval_ms: u64,
 }
 
 /// A history record outside its history.

@@ -127,6 +127,7 @@ pub(crate) fn check(key: &Key, value: &Bytes) -> Result<(), String> {
         catalog::REPORT => is::<crate::catalog::health::Report>(value),
         catalog::APPROVAL => is::<crate::catalog::Approval>(value),
         catalog::LINK => is::<crate::catalog::backup::LinkRow>(value),
+        catalog::REGISTER => is::<crate::catalog::backup::RegisterRow>(value),
         catalog::PENDING_FENCE => is::<crate::catalog::backup::PendingFence>(value),
         catalog::RESTORE => is::<crate::catalog::backup::RestoreJob>(value),
         catalog::UPGRADE => is::<crate::catalog::upgrade::Upgrade>(value),

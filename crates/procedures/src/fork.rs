@@ -29,7 +29,7 @@ pub fn is_foreign(
     confirmed: &MaintenanceStatus,
     local: Option<&(MaintenanceStatus, Vec<LogEntry>)>,
 ) -> bool {
-    let (progress, next) = (&confirmed.state.progress, segment.position().next);
+    let (progress, next) = (&confirmed.state.progress, segment.commands().next().map(|it| it.1));
     progress.run == 0
         || segment.first > progress.upto + 1
         || segment.commands().any(|(index, _)| index > confirmed.last_command)

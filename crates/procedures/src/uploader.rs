@@ -68,11 +68,7 @@ pub trait Host {
     }
     /// Records the [skews](archive::skews), and removes them from the progress. It follows the first check of
     /// ownership, and precedes every upload.
-    fn record_caveats(
-        &self,
-        _archive: &Archive,
-        _status: &MaintenanceStatus,
-    ) -> impl Future<Output = Result<(), OperationError>> {
+    fn record_caveats(&self, _archive: &Archive) -> impl Future<Output = Result<(), OperationError>> {
         std::future::ready(Ok(()))
     }
     /// When the hub was created or restored, if that is known.
@@ -222,7 +218,7 @@ impl<'a, H: Host> Uploader<'a, H> {
             (None, None)
         };
         if state.is_archiving() {
-            self.host.record_caveats(&archive, &status).await?;
+            self.host.record_caveats(&archive).await?;
             let has_snapshot =
                 state.progress.has_snapshot() && state.progress.snapshot >= state.snapshot_wanted;
             match chain {
@@ -292,7 +288,7 @@ impl<'a, H: Host> Uploader<'a, H> {
             let status = self.current(status)?;
             let (partition, progress) = (self.partition.0, &status.state.progress);
             if !progress.skews.is_empty() {
-                self.host.record_caveats(archive, &status).await?;
+                self.host.record_caveats(archive).await?;
                 continue;
             }
             if writer::needs_run(progress, status.first_retained) {

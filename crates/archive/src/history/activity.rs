@@ -4,7 +4,6 @@ use engine::catalog::backup::Activity;
 use engine::time::Timestamp;
 use futures_util::future::try_join_all;
 
-use super::{Histories, History};
 use crate::{Archive, Error, writer};
 
 /// A value that changes with every segment and every head. It reads no segment, so damage does not affect it.
@@ -18,15 +17,4 @@ async fn of_partition(archive: &Archive, partition: u32) -> Result<(u64, Timesta
     let head = archive.head(partition).await?.unwrap_or_default();
     let newest = writer::newest_segment(archive, partition, head.index).await?;
     Ok((newest.max(head.index), head.through.into()))
-}
-
-impl Histories {
-    /// Whether a history has ended, but release 0.1.0 may still write its archive. That release reads only claims.
-    pub async fn may_ignore_end(&self, history: &History) -> Result<bool, Error> {
-        let is_unfenced = history.head().cause().is_end() && history.claim.is_none();
-        match self.archives.get(&history.head().archive).filter(|_| is_unfenced) {
-            Some((archive, _)) => Ok(archive.head(0).await?.is_some_and(|it| it.frontier.is_none())),
-            None => Ok(false),
-        }
-    }
 }

@@ -1,36 +1,30 @@
-//! The history of a hub: its archives, and which cluster has owned it when.
+//! A hub's register, and the history that its records tell: its archives, and which cluster has owned it when.
 //!
-//! A history is a sequence of numbered records, `histories/<hub>/<history id>-<number>`. Each is written with a
+//! A register is a sequence of numbered records, `histories/<hub>/<history id>-<number>`. Each is written with a
 //! create-only put, so of two competing owners exactly one wins. Unrelated clusters may use one hub name in one
-//! location; their histories have different ids.
+//! location; their registers have different ids.
 
 mod activity;
-mod departure;
+mod check;
 mod derive;
 mod expiry;
-mod locations;
 mod lost;
-mod record;
-mod search;
-mod snapshot_locations;
 mod store;
-mod succession;
 
 use std::collections::BTreeMap;
 
 pub use activity::activity;
-pub use departure::Departure;
+pub use check::{Check, claim_of};
+pub use engine::catalog::backup::{Cause, Record, incarnation};
 use engine::time::Timestamp;
 pub use expiry::{expiry_time, is_pinned, objects_of};
-pub use locations::OtherLocations;
-pub use record::{Cause, Record};
-pub use search::{LOCATIONS_MAX, LocationSearch};
 pub use store::HubNames;
-pub use succession::{Decision, LocalCatalog, incarnation};
 
 use crate::objects::{Claim, Descriptor};
 use crate::{Archive, Error};
 
+/// Bounds a walk along the moves of a backup, whatever the stores contain.
+pub const MOVES_MAX: usize = 64;
 /// [`Claim::by`] of a standby that is being promoted.
 pub const LINK_CLAIMANT: &str = "link";
 
@@ -94,11 +88,6 @@ impl History {
     /// The record that names the current owner and its archive.
     pub fn head(&self) -> &Record {
         self.owners().next_back().unwrap_or(&self.records[0])
-    }
-
-    /// Whether the owner's hub still writes this archive.
-    pub fn is_written_by(&self, archive: &str) -> bool {
-        self.head().archive == archive && !self.head().cause().is_end()
     }
 
     /// The head as of a time.

@@ -98,7 +98,6 @@ impl Histories {
                 }
             }
             found.derive(hub, &claims);
-            found.add_snapshot_locations(bucket).await?;
             Ok(found)
         })
     }

@@ -3,7 +3,6 @@
 use engine::time::Timestamp;
 
 use super::{Member, Record, Request, StandbyCut, State, Transfer};
-use crate::history::{self, Cause, History, LINK_CLAIMANT};
 
 const OTHER_CUT: &str = "The takeover was repeated from another copy, so its loss is not listed.";
 
@@ -56,27 +55,5 @@ impl Record {
         next.archive.clone_from(&transfer.archive);
         next.push_transfer(transfer);
         Self { owner: me, ..next }
-    }
-
-    /// For an attested record: the last owner in `history` before the promoted hub.
-    pub fn predecessor<'a>(&self, history: &'a History) -> Option<&'a history::Record> {
-        // An earlier hub of this name may have had any lineage.
-        let start =
-            self.transfers.last().and_then(|it| history.founding(&it.archive)).map_or(0, |it| it.number);
-        let is_earlier = |it: &&history::Record| {
-            it.number <= start || it.cluster != self.owner.cluster || it.lineage < self.lineage
-        };
-        history.owners().take_while(is_earlier).last()
-    }
-
-    /// For an attested record: whether an owner that no fence in this store would stop was recorded first.
-    pub fn is_overtaken(&self, history: &History, newest: Option<&Self>) -> bool {
-        let from = self.transfers.last().map_or(0, |it| it.from_lineage);
-        let is_rival = |last: &history::Record| match last.cluster == self.standby.cluster {
-            true => last.cause() == Cause::Detached && newest.is_none_or(|it| it.moved.is_none()),
-            false => last.cluster != self.owner.cluster && last.lineage > from,
-        };
-        self.predecessor(history).is_some_and(is_rival)
-            || history.claim.as_ref().is_some_and(|it| it.by != LINK_CLAIMANT)
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use archive::fork::Position;
-use archive::history::{Cause, Histories, History, LocationSearch, Record, expiry_time};
-use archive::objects::{CatalogHub, CatalogSnapshot, Claim, ClusterRecovery, Descriptor, Head};
+use archive::history::{Cause, Check, Histories, History, Record, expiry_time};
+use archive::objects::{CatalogSnapshot, Claim, ClusterRecovery, Descriptor};
 use engine::catalog::CreateHub;
+use engine::catalog::backup::{PendingRecord, Token};
 
 use crate::support::{MemoryStore, Objects, time, wait};
 
@@ -38,9 +38,13 @@ fn show(history: &History) -> String {
         .join(", ")
 }
 
+fn record(archive: &str, cause: Cause, second: i64) -> Record {
+    let (cause, at) = (cause.into(), time(second).into());
+    Record { cause, at, archive: archive.to_owned(), cluster: "c".to_owned(), ..Record::default() }
+}
+
 fn append(store: &Arc<MemoryStore>, mut history: History, archive: &str, cause: Cause, second: i64) -> bool {
-    let record = Record { archive: archive.to_owned(), cluster: "c".to_owned(), ..Record::default() };
-    history.push(record.followed_by(cause, time(second)));
+    history.push(record(archive, cause, second));
     wait(history.save(&store.bucket())).unwrap()
 }
 
@@ -57,27 +61,50 @@ fn released() -> Arc<MemoryStore> {
     store
 }
 
+fn check(store: &Arc<MemoryStore>, after: Token, record: Record) -> Check {
+    load(store, "a1").check(&PendingRecord { after: Some(after), record, wait_ms: 0 })
+}
+
 #[test]
-fn catalog_snapshots_suggest_the_other_locations_of_a_released_hub() {
-    let store = MemoryStore::with(Objects::new());
-    describe(&store, "a1", 1, 10);
-    let entries = [("a", "orders", "b"), ("a", "orders", "a"), ("a", "bills", "c"), ("x", "orders", "d")];
-    for (audit_number, (cluster, name, url)) in (1..).zip(entries) {
-        let hub = CatalogHub { name: name.into(), url: url.into(), archive: format!("{url}1"), origin: None };
-        let (cluster, hubs) = (cluster.into(), vec![hub]);
-        wait(store.bucket().put_catalog(&CatalogSnapshot {
-            cluster,
-            audit_number,
-            hubs,
-            ..Default::default()
-        }))
-        .unwrap();
-    }
-    assert!(wait(load(&store, "a1").save(&store.bucket())).unwrap());
-    store.objects().retain(|path, _| !path.starts_with("catalogs/"));
-    let mut search = LocationSearch::new("a");
-    search.follow(&load(&store, "a1"));
-    assert_eq!(Vec::from_iter(std::iter::from_fn(|| search.next_url())), ["b", "c"]);
+fn a_record_follows_only_the_head_that_it_names() {
+    let (store, restored) = (released(), || record("c2", Cause::Restored, 50));
+    assert_eq!(
+        ["b1", "c1"].map(|it| check(&store, Token::writing(it), restored())),
+        [Check::Lost, Check::Append]
+    );
+    assert_eq!(check(&store, Token::writing("b1"), record("b2", Cause::Abandoned, 50)), Check::Append);
+    assert!(append(&store, load(&store, "a1"), "c2", Cause::Restored, 50));
+    assert!(append(&store, load(&store, "a1"), "c2", Cause::Deleted, 60));
+    assert_eq!(check(&store, Token::writing("c1"), restored()), Check::Written);
+    let (next, deleted) = (record("c3", Cause::Enabled, 70), record("c2", Cause::Deleted, 60).token());
+    assert_eq!(
+        [Token::writing("c2"), deleted].map(|it| check(&store, it, next.clone())),
+        [Check::Lost, Check::Append]
+    );
+}
+
+#[test]
+fn a_claim_admits_only_its_own_record_and_a_takeover_that_has_seen_it() {
+    let (store, unclaimed) = (released(), Token::writing("c1"));
+    claim(&store, "c1", "d1", 50);
+    let records = [
+        record("c2", Cause::Restored, 50),
+        record("d1", Cause::TakenOver, 50),
+        record("e2", Cause::TakenOver, 50),
+    ];
+    assert_eq!(
+        records.clone().map(|it| check(&store, unclaimed.clone(), it)),
+        [Check::Lost, Check::Append, Check::Lost]
+    );
+    assert_eq!(check(&store, load(&store, "a1").token(None), records[2].clone()), Check::Append);
+}
+
+#[test]
+fn a_writer_loses_its_token_when_its_archive_expires() {
+    let store = released();
+    assert_eq!(load(&store, "a1").token(None), Token::writing("c1"));
+    assert!(append(&store, load(&store, "a1"), "c1", Cause::Expired, 50));
+    assert!(load(&store, "a1").token(None).is_revoked);
 }
 
 #[test]
@@ -87,22 +114,6 @@ fn an_archive_is_replaced_by_the_next_owner_or_from_its_start_if_it_was_abandone
     assert!(append(&store, load(&store, "a1"), "c1", Cause::Detached, 60));
     let replaced = ["a1", "b1", "c1", "c2"].map(|id| load(&store, "a1").replaced_at(id));
     assert_eq!(replaced, [Some(time(20)), Some(time(40)), None, Some(time(50))]);
-}
-
-#[test]
-fn only_a_claim_or_an_upgrade_stops_a_released_writer_after_a_departure() {
-    let store = released();
-    let (archive, _) = wait(store.bucket().open("c1")).unwrap();
-    let ignores_end = |frontier| {
-        wait(archive::writer::put_head(&archive, 0, Head { frontier, ..Head::default() })).unwrap();
-        let histories = wait(Histories::load(&store.bucket(), "orders")).unwrap();
-        wait(histories.may_ignore_end(histories.of_archive("c1").unwrap())).unwrap()
-    };
-    assert!(!ignores_end(None), "the history has not ended");
-    assert!(append(&store, load(&store, "c1"), "c1", Cause::Detached, 60));
-    assert_eq!([None, Some(Default::default())].map(ignores_end), [true, false]);
-    claim(&store, "c1", "hash", 70);
-    assert!(!ignores_end(None));
 }
 
 #[test]
@@ -151,28 +162,6 @@ fn lost_records_come_back_exactly_from_their_descriptors() {
     let before = load(&store, "a1").records;
     store.objects().retain(|path, _| !(path.starts_with("histories/") && path.ends_with(['5', '7'])));
     assert_eq!(load(&store, "a1").records, before);
-}
-
-#[test]
-fn a_copy_survives_a_fork_only_if_it_lacks_nothing_but_uploads_of_copies_that_gave_way() {
-    let at = |upto, second: Option<i64>| Position { upto, next: second.map(|it| time(it).into()) };
-    let mut history = load(&released(), "a1");
-    assert!(!history.survives_fork("c1", &[Some(at(5, Some(50))), None]), "the first to notice gives way");
-    let positions = vec![at(9, Some(60)), at(5, None)];
-    let loser = Record { archive: "c2".to_owned(), parent: "c1".to_owned(), positions, ..Record::default() };
-    history.push(loser.followed_by(Cause::Abandoned, time(70)));
-    for (foreign, survives, why) in [
-        ([Some(at(5, Some(50))), None], true, "the loser's upload"),
-        ([Some(at(9, Some(60))), None], true, "its upload in flight"),
-        ([Some(at(9, Some(61))), None], false, "a later upload of the owner"),
-        ([Some(at(5, Some(50))), Some(at(5, None))], false, "an even older copy"),
-        ([None, None], false, "stale in another hub"),
-    ] {
-        assert_eq!(history.survives_fork("c1", &foreign), survives, "{why}");
-    }
-    history
-        .push(Record { archive: "c3".to_owned(), ..Record::default() }.followed_by(Cause::Forked, time(80)));
-    assert!(!history.survives_fork("c1", &[Some(at(5, Some(50))), None]), "only one survives");
 }
 
 #[test]

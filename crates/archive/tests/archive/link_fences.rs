@@ -1,6 +1,5 @@
 //! The records of a takeover without the store, and of a move.
 
-use archive::history::{self, Cause, History};
 use archive::link::{Heartbeat, LinkStore, Loss, LostRequest, Member, Record, StandbyCut, State};
 use engine::time::Timestamp;
 
@@ -38,45 +37,6 @@ fn an_unfinished_takeover_keeps_its_exact_receipt_only_at_the_same_cut() {
         assert_eq!((transfers.len(), transfers[0].from_lineage, standby), (1, 1, member("east")));
         assert_eq!(transfers[0].note.is_empty(), is_exact);
     }
-}
-
-#[test]
-fn a_promotion_yields_only_to_an_owner_that_its_fence_cannot_reach() {
-    let entry = |cause: Cause, cluster: &str, lineage| history::Record {
-        cause: cause.into(),
-        cluster: cluster.to_owned(),
-        lineage,
-        ..history::Record::default()
-    };
-    let moved = active().move_to("s3://new", 0, Timestamp::ZERO);
-    for (last, newest, yields) in [
-        (entry(Cause::Recovered, "east", 2), active(), false),
-        (entry(Cause::Detached, "east", 1), moved, false),
-        (entry(Cause::Detached, "east", 1), active(), true),
-        (entry(Cause::TakenOver, "north", 17), active(), true),
-    ] {
-        let mut history = History::new("orders", entry(Cause::Enabled, "east", 1));
-        history.push(last);
-        history.push(entry(Cause::Promoted, "west", 17));
-        assert_eq!(attest(&active(), 9).is_overtaken(&history, Some(&newest)), yields, "{history:?}");
-    }
-}
-
-#[test]
-fn a_promotion_ignores_an_earlier_hub_of_its_name() {
-    let attested = attest(&active(), 9);
-    let entry = |cluster: &str, archive: &str, lineage| history::Record {
-        cluster: cluster.to_owned(),
-        archive: archive.to_owned(),
-        lineage,
-        ..history::Record::default()
-    };
-    let mut history = History::new("orders", entry("north", "deleted", 17));
-    history.push(entry("west", "deleted too", 33));
-    history.push(entry("east", &attested.transfers[0].archive, 1));
-    history.push(entry("west", "promoted", attested.lineage));
-    assert_eq!(attested.predecessor(&history).unwrap().cluster, "east");
-    assert!(!attested.is_overtaken(&history, None));
 }
 
 #[test]

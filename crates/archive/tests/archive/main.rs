@@ -10,7 +10,6 @@ mod fuzz;
 mod history;
 mod link_fences;
 mod link_records;
-mod locations;
 mod moves;
 mod restore_points;
 mod standby;

@@ -273,6 +273,7 @@ pub(crate) fn hub<const N: usize>() -> (Arc<MemoryStore>, [Leader; N]) {
         recovered_lineage: 0,
         founding: None,
         fences: Vec::new(),
+        interval_ms: 0,
     };
     wait(store.bucket().describe(descriptor)).unwrap();
     let leaders = std::array::from_fn(|partition| {

@@ -30,7 +30,7 @@ pub struct Entry {
     /// The command to apply.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152, 190"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 30, 31, 32, 33, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 66, 100, 101, 115, 116, 120, 125, 130, 140, 141, 175, 150, 151, 152, 190"
     )]
     pub command: Option<Command>,
 }
@@ -174,6 +174,9 @@ pub enum Command {
     /// Sets [`super::ClusterSettings::encrypts_backups`].
     #[prost(bool, tag = "65")]
     EncryptBackups(bool),
+    /// Makes a frozen hub the successor of its register's owner.
+    #[prost(message, tag = "66")]
+    TakeOver(super::backup::TakeOver),
     /// Creates, advances or removes a link to another cluster.
     #[prost(message, tag = "175")]
     ChangeLink(super::backup::ChangeLink),

@@ -26,7 +26,7 @@ impl State<'_> {
         self.meta.hubs += 1;
         let hub = HubId(self.meta.hubs);
         let mut row = self.new_hub_row(hub, command)?;
-        self.inherit_backup(&mut row);
+        self.inherit_backup(&mut row)?;
         self.store(&row)?;
         self.first_lease(hub, command)?;
         self.effects.push(Effect::Open(row.view()));
@@ -85,7 +85,9 @@ impl State<'_> {
         if self.is_linked(name)? {
             return Ok(Reply::Refused(Refusal::Linked));
         }
+        let head = self.register_head(&row)?;
         row.deleted = Some(self.at.into());
+        self.record_deletion(&row, head)?;
         self.store(&row)?;
         self.effects.push(Effect::Close(HubId(row.number)));
         Ok(Reply::Done(row.view()))
@@ -99,6 +101,7 @@ impl State<'_> {
         if let Some(refusal) = self.drain_sites(&row, &command.drained)? {
             return Ok(Reply::Refused(refusal));
         }
+        self.record_undeletion(&row)?;
         self.store(&row)?;
         self.effects.push(Effect::Open(row.view()));
         Ok(Reply::Done(row.view()))

@@ -27,6 +27,7 @@ pub(crate) const PLACEMENT: u8 = 0xc6;
 pub(crate) const PLACED: u8 = 0xc7;
 pub(crate) const LEASE: u8 = 0xc8;
 pub(crate) const LEASE_CHANGE: u8 = 0xc9;
+pub(crate) const REGISTER: u8 = 0xcd;
 pub(crate) const PENDING_FENCE: u8 = 0xce;
 pub(crate) const LINK: u8 = 0xcf;
 pub(crate) const CREDENTIAL: u8 = 0xd0;

@@ -2,8 +2,8 @@
 
 use engine::catalog::backup::{
     Activity, BranchArchive, ChangeLink, CutPoint, Founding, JoinLink, LinkConfig, LinkStep, ObservedRecord,
-    OfflineFailover, OfflineStep, Origin, Promotion, Relocation, RestoreJob, RestoreStep, SetBackup,
-    SupersededName, Takeover, Transferred, UpdateRestore, backups,
+    OfflineFailover, OfflineStep, Origin, Promotion, RegisterHead, Relocation, RestoreJob, RestoreStep,
+    SetBackup, SupersededName, TakeOver, Takeover, Transferred, UpdateRestore, backups,
 };
 use engine::catalog::drills::{
     Drill, DrillStep, Fault, Progress, StopFault, StoredReport, UpdateDrill, drills,
@@ -50,7 +50,10 @@ pub(crate) fn command(line: &Line<'_>) -> Command {
             hub: hub.parse().unwrap(),
             archive: line.value("from"),
             nonce: "nonce".into(),
+            cut: Vec::from_iter(line.optional("cut").map(|index| CutPoint { snapshot: 5, index })),
+            last_commands: Vec::from_iter(line.optional::<u64>("last")),
         }),
+        "take-over" => take_over(line),
         "encrypt-backups" => Command::EncryptBackups(hub == "on"),
         "superseded" => Command::SetSuperseded(SupersededName {
             name: hub,
@@ -161,6 +164,35 @@ fn drill(line: &Line<'_>) -> DrillStep {
         "stop-fault" => DrillStep::StopFault(StopFault { id, error: line.value("error") }),
         other => panic!("no drill step {other:?}"),
     }
+}
+
+fn take_over(line: &Line<'_>) -> Command {
+    let fence = |url: &str| engine::catalog::backup::PendingFence { url: url.into(), ..Default::default() };
+    Command::TakeOver(TakeOver {
+        hub: line.word(1).parse().unwrap(),
+        archive: line.value("archive"),
+        nonce: "nonce".into(),
+        heads: vec![RegisterHead::writing(STORE, &line.value("head"))],
+        is_restored: line.value("restored") == "yes",
+        wait_ms: line.optional("wait").unwrap_or(0),
+        fences: line.value("fences").split_terminator(',').map(fence).collect(),
+    })
+}
+
+/// A record that awaits its upload, with the first characters of its archive ids.
+fn pending_record(fence: &engine::catalog::backup::PendingFence) -> Option<String> {
+    let (pending, id, url) = (fence.register.as_ref()?, fence.id, &fence.url);
+    let after = pending.after.as_ref().map_or_else(
+        || "nothing".to_owned(),
+        |it| format!("{:.4}{}", it.archive, if it.end.is_some() { " (ended)" } else { "" }),
+    );
+    let record = &pending.record;
+    let to = if record.moved_to.is_empty() {
+        String::new()
+    } else {
+        format!(" to {} {:.4}", record.moved_to, record.next_archive)
+    };
+    Some(format!("{id} {url}: {} {:.4}{to} after {after}", record.cause().name(), record.archive))
 }
 
 /// The definition, source and new lineage of a hub with one partition that is founded from a backup.
@@ -341,6 +373,17 @@ pub(crate) fn show(machine: &Machine, subject: &str) -> String {
         }),
         "restore-errors" => lines(&machine.see(backups).restores, |it| format!("{} {:?}", it.id, it.error)),
         "unarchived" => lines(&machine.see(backups).restores, |it| format!("{} {:?}", it.id, it.unarchived)),
+        "records" => lines(
+            &Vec::from_iter(machine.see(backups).fences.iter().filter_map(pending_record)),
+            String::clone,
+        ),
+        "registers" => lines(&machine.see(backups).registers, |it| {
+            let (head, waits) = (it.head.as_ref().map(|it| &it.url), it.thaw_after.is_some());
+            format!(
+                "{} {} head={head:?} awaits={} superseded={:?} waits={waits}",
+                it.name, it.hub, it.awaits_takeover, it.superseded
+            )
+        }),
         "pending-fences" => lines(&machine.see(backups).fences, |it| {
             format!("fence {} {} {} promotion={}", it.id, it.hub, it.url, it.is_promotion)
         }),

@@ -5,7 +5,7 @@ use axum::Json as JsonBody;
 use axum::extract::State;
 use engine::partition::maintenance::FROZEN_MANUALLY;
 use operations::OperationError;
-use operations::backup::Thaw;
+use operations::backup::{Blocker, Thaw};
 use runtime::auth::{Action, Resource};
 use runtime::observe::codes;
 
@@ -69,36 +69,42 @@ async fn thaw(
     let (service, applied) = (app.backup()?, !query.dry_run);
     let plan = Box::pin(service.plan_thaw(&hub)).await?;
     if applied && !plan.reasons.is_empty() {
-        if plan.supersedes.is_none() {
+        if plan.takeover.is_none() {
             app.allow(Action::Administer, Resource::Hub(&hub))?;
         }
         check_confirmed(&plan, &query)?;
-        Box::pin(service.thaw(&plan, query.force, app.caller()?.name())).await.map_err(partly_applied)?;
+        let caller = app.caller()?;
+        let thaw = Box::pin(service.thaw(&plan, query.force, caller.name()));
+        if let Some(blocker) = thaw.await.map_err(partly_applied)? {
+            return Err(blocked(&hub, &blocker));
+        }
     }
+    let (supersedes, blocker, warnings) =
+        plan.takeover.map(|it| (Some(it.archive), it.blocker, it.warnings)).unwrap_or_default();
     Ok(JsonBody(FreezeReceipt {
         schema: SCHEMA,
         hub,
         reasons: Vec::from_iter(plan.reasons),
         under_replicated: plan.under_replicated,
-        supersedes: plan.supersedes.map(|origin| origin.taken_archive().to_owned()),
-        blocker_ends_in_ms: plan.blocker.as_ref().and_then(|it| it.ends_in?.as_millis().try_into().ok()),
-        blocker: plan.blocker.map(|it| it.why),
-        warnings: plan.warnings,
+        supersedes,
+        blocker_ends_in_ms: blocker.as_ref().and_then(|it| it.ends_in?.as_millis().try_into().ok()),
+        blocker: blocker.map(|it| it.why),
+        warnings,
         applied,
     }))
 }
 
 fn check_confirmed(plan: &Thaw, query: &ThawQuery) -> Result<(), Problem> {
     let name = &plan.view.name;
-    if plan.supersedes.is_some() && !query.attest_source_dead {
+    if plan.takeover.is_some() && !query.attest_source_dead {
         let detail = format!(
             "thawing {name:?} takes it over from its source cluster; if that cluster cannot run, set attest_source_dead"
         );
         return Err(Problem::new(&codes::CONFIRMATION_MISSING, detail));
     }
-    if let Some(blocker) = plan.blocker.as_ref().filter(|_| !query.force) {
-        let detail = format!("cannot take over {name:?}: {}", blocker.why);
-        return Err(Problem::new(&codes::SOURCE_MAY_RUN, detail).with_next(blocker.next));
+    let blocker = plan.takeover.as_ref().and_then(|it| it.blocker.as_ref());
+    if let Some(blocker) = blocker.filter(|it| !(query.force && it.may_force)) {
+        return Err(blocked(name, blocker));
     }
     if plan.under_replicated > 0 && !query.accept_single_copy {
         let detail = format!(
@@ -108,6 +114,11 @@ fn check_confirmed(plan: &Thaw, query: &ThawQuery) -> Result<(), Problem> {
         return Err(Problem::new(&codes::RESTORE_REFUSED, detail));
     }
     Ok(())
+}
+
+fn blocked(hub: &str, blocker: &Blocker) -> Problem {
+    Problem::new(&codes::SOURCE_MAY_RUN, format!("cannot thaw {hub:?}: {}", blocker.why))
+        .with_next(blocker.next)
 }
 
 /// If one partition is unavailable, the others have still changed.

@@ -59,10 +59,7 @@ async fn create(State(app): State<App>, Json(new): Json<NewHub>) -> Result<Respo
     if let Some(constraints) = &new.placement {
         placement::check_new_policy(constraints, &app.node()?.layout().await?)?;
     }
-    let mut hub = app.api.create_hub(new, app.caller()?.name().to_owned()).await?;
-    if let Ok(backup) = app.backup() {
-        hub.warnings.extend(backup.name_warning(&hub.name).await);
-    }
+    let hub = app.api.create_hub(new, app.caller()?.name().to_owned()).await?;
     // A hub's name has only letters that need no encoding.
     let place = format!("/api/v1/hubs/{}", hub.name);
     Ok((StatusCode::CREATED, [(header::LOCATION, place)], JsonBody(hub)).into_response())

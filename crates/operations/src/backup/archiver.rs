@@ -322,11 +322,7 @@ impl Host for Leader {
         self.service.stores.freeze_if_stale(self.hub.id(), url).await
     }
 
-    async fn record_caveats(
-        &self,
-        archive: &Archive,
-        status: &MaintenanceStatus,
-    ) -> Result<(), OperationError> {
+    async fn record_caveats(&self, archive: &Archive) -> Result<(), OperationError> {
         self.is_owner_checked.send_replace(true);
         // The round's status may precede the commit of a former leader's last entries.
         Box::pin(self.clock().upload(archive, &self.local_status().await?)).await

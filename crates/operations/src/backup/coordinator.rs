@@ -1,5 +1,5 @@
 //! The catalog leader's task: it sends each hub's backup configuration to its partitions, and uploads the definitions
-//! that a restore needs whenever the audit log has grown.
+//! that a restore needs whenever the audit log has grown or a hub has a new archive.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use procedures::OperationError;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
+use super::link::unfenced;
 use super::publish::definition;
 use super::{BackupService, is_in_use};
 
@@ -23,9 +24,10 @@ const BATCH_FOR: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct Published {
     audit_number: u64,
-    hubs: BTreeMap<HubId, (u64, CreateHub)>,
-    /// The ids of the pending fences. Descriptors list them, and they end without an audit event.
-    fences: Vec<u64>,
+    /// The catalog's backup generation. Archives start and pending fences end without an audit event.
+    generation: u64,
+    /// The generation, definition and pending fences in each descriptor.
+    hubs: BTreeMap<HubId, (u64, CreateHub, Vec<u64>)>,
 }
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
@@ -46,14 +48,10 @@ struct Coordinator {
 impl Job for Coordinator {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let fences =
-                Vec::from_iter(self.service.node.catalog().backups().await?.fences.iter().map(|it| it.id));
-            if fences != self.published.fences {
-                self.published = Published { fences, ..Published::default() };
-            }
             let settings = self.service.node.catalog().cluster_settings().await?;
             let audit_number = settings.audit_head.map_or(0, |last| last.number);
-            if audit_number == self.published.audit_number {
+            let generation = settings.backup_generation;
+            if (audit_number, generation) == (self.published.audit_number, self.published.generation) {
                 return Ok(Next::Idle);
             }
             tokio::time::sleep(BATCH_FOR).await;
@@ -62,6 +60,9 @@ impl Job for Coordinator {
                 tracing::warn!(code = codes::BACKUP_LAGGING.id, %error, "hub definitions are not backed up yet");
             }
             self.is_failing = outcome.is_err();
+            if outcome.is_ok() {
+                self.published.generation = generation;
+            }
             Ok(outcome.map(|()| Next::Idle)?)
         })
     }
@@ -74,7 +75,12 @@ impl BackupService {
         audit_number: u64,
     ) -> Result<(), OperationError> {
         let (mut hubs, leases) = (self.node.catalog().hubs().await?, self.node.catalog().leases().await?);
-        let version = |hub: &HubView| (hub.backup.generation, definition(hub, &leases));
+        let fences = self.node.catalog().backups().await?.fences;
+        let version = |hub: &HubView| {
+            let pending =
+                fences.iter().filter(|it| it.hub == hub.name && unfenced::is_reported(it, Some(hub)));
+            (hub.backup.generation, definition(hub, &leases), Vec::from_iter(pending.map(|it| it.id)))
+        };
         hubs.retain(|hub| {
             hub.deleted.is_none()
                 && hub.backup.generation > 0
@@ -84,7 +90,9 @@ impl BackupService {
         let outcomes = join_all(publishing).await;
         let done = hubs.iter().zip(&outcomes).filter(|(_, outcome)| matches!(outcome, Ok(true)));
         published.hubs.extend(done.map(|(hub, _)| (hub.id, version(hub))));
-        self.stores.publish_catalog(None).await?;
+        if audit_number != published.audit_number || !hubs.is_empty() {
+            self.stores.publish_catalog(None).await?;
+        }
         outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?;
         published.audit_number = audit_number;
         Ok(())

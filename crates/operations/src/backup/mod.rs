@@ -59,7 +59,7 @@ pub(crate) use activation::DescriptorUpload;
 pub(crate) use blocking::off_runtime;
 pub use diff::{DiffTarget, SAMPLES};
 pub use freeze::Thaw;
-pub use history::{Blocker, HubHistory};
+pub use history::{Blocker, HubHistory, Takeover};
 pub(crate) use host::JobHost;
 pub use instance::InstanceRequest;
 pub use manage::{HubBackup, status};

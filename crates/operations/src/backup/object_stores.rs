@@ -16,7 +16,7 @@ use procedures::OperationError;
 use tokio::sync::Semaphore;
 
 use super::frontiers::Frontiers;
-use super::history::{AuditedLocations, ForkChecks};
+use super::history::ForkChecks;
 use super::key_check::ClusterRule;
 use super::{TRANSFERS_MAX, off_runtime, store};
 
@@ -29,7 +29,6 @@ pub struct ObjectStores {
     /// When this process started.
     pub(super) started: engine::time::Timestamp,
     pub(super) hub_names: HubNames,
-    pub(super) audited: tokio::sync::Mutex<AuditedLocations>,
     pub(super) fork_checks: ForkChecks,
     pub(super) frontiers: Frontiers,
     clients: store::Stores,
@@ -46,7 +45,6 @@ impl ObjectStores {
             clients: store::Stores::new(Arc::new(ClusterRule(Arc::clone(node.catalog())))),
             node,
             hub_names: HubNames::default(),
-            audited: tokio::sync::Mutex::default(),
             fork_checks: ForkChecks::default(),
             stagings: Semaphore::new(TRANSFERS_MAX),
             staging_locks: Mutex::default(),

@@ -1,7 +1,6 @@
 //! Uploads the definitions that a restore needs, and sends a hub's backup configuration to its partitions.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use archive::objects::{CatalogHub, CatalogSnapshot, Descriptor};
 use engine::catalog::services::ChangeService;
@@ -14,35 +13,24 @@ use partition::maintenance::MaintenanceStatus;
 use procedures::OperationError;
 use procedures::uploader::archive_not_found;
 
-use super::ObjectStores;
-use super::history::Ownership;
-
-/// A store that is lost must not keep a hub from leaving it.
-const DETACH_WAIT: Duration = Duration::from_secs(3);
+use super::{ObjectStores, report};
 
 impl ObjectStores {
     /// Uploads a hub's descriptor and configures its partitions. Returns `false` if that must wait for a thaw.
     pub(super) async fn publish_hub(&self, name: &str) -> Result<bool, OperationError> {
         let (view, hub) = self.node.current_hub(name).await?;
-        if awaits_takeover(&view, &hub).await? {
+        if awaits_takeover(&view, &hub).await? && !self.standing(name).await?.has_taken_over() {
             return Ok(false);
         }
         // Partitions are configured even if the store fails, so that they retain their logs and report the error.
         let described =
             if view.backup.is_enabled() { Box::pin(self.publish_descriptor(&view)).await } else { Ok(()) };
-        let statuses = hub.maintenance_of_all().await?;
-        // The verdict on a fork needs the progress in the shared archive.
-        if described.is_err() && statuses.iter().any(|it| it.state.is_contested()) {
-            return described.map(|()| true);
-        }
-        if let Some(behind) = statuses.iter().find(|it| it.state.config.generation < view.backup.generation) {
-            let before = &behind.state.config;
-            // Leaving a location must not evade a takeover there. The ownership watcher retries.
-            if before.is_enabled() && before.url != view.backup.url {
-                drop(
-                    tokio::time::timeout(DETACH_WAIT, self.record_ownership(&view, &before.url, None)).await,
-                );
-            }
+        if hub
+            .maintenance_of_all()
+            .await?
+            .iter()
+            .any(|it| it.state.config.generation < view.backup.generation)
+        {
             hub.maintain_all(&Operation::Configure(view.backup)).await?;
         }
         described.map(|()| true)
@@ -88,10 +76,13 @@ impl ObjectStores {
         Ok(())
     }
 
-    /// Enters the hub's archive in its history, and then writes its descriptor.
+    /// Enters the hub's archive in its register, and then writes its descriptor.
     pub(crate) async fn describe(&self, view: &HubView) -> Result<(), OperationError> {
+        let (standing, url) = (self.check_register(&view.name).await?, &view.backup.url);
         // A late descriptor without a record would pass for the hub's newest archive.
-        if self.record_ownership(view, &view.backup.url, None).await? == Ownership::Undecided {
+        if view.deleted.is_some() {
+            self.write_pending(&view.name, url, &standing).await?;
+        } else if !standing.has_recorded(view) {
             return Ok(());
         }
         let placements = self.node.catalog().placements(view.id).await?;
@@ -108,6 +99,7 @@ impl ObjectStores {
             recovered_lineage,
             founding: None,
             fences: Box::pin(self.fences_to_publish(view, &backups)).await?,
+            interval_ms: report::millis(self.node.config().backup.interval),
         };
         Ok(self.bucket(&view.backup.url)?.describe(descriptor).await?)
     }

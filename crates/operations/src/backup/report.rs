@@ -109,15 +109,11 @@ impl BackupService {
             let problem = problem.filter(|(code, _)| key.is_ok() || **code != codes::BACKUP_LAGGING);
             let problem = problem.or_else(|| Some((&codes::BACKUP_KEY, key.clone().err()?)));
             let problem = match problem {
-                None => self.name_warning(&view.name).await,
-                Some((code, _)) if *code == codes::HUB_SUPERSEDED => {
-                    let next = format!(
-                        "Send clients and workers to that cluster. If it is gone, take the hub back with \
-                         `outlast hub restore {} --replace`.",
-                        view.name
-                    );
-                    Some(Warning { next, ..warning(code, self.locate_owner(view).await) })
-                }
+                None => None,
+                Some((code, _)) if *code == codes::HUB_SUPERSEDED => Some(Warning {
+                    next: code.next.replace("HUB", &view.name),
+                    ..warning(code, self.stores.locate_owner(view).await)
+                }),
                 Some((code, detail)) => Some(warning(code, name_hub(&detail, &view.name))),
             };
             let config = Some(&view.backup).filter(|it| it.is_enabled());

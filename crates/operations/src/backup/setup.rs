@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use engine::catalog::Command;
-use engine::catalog::backup::{KEEP_DAYS_MAX, SetBackup};
+use engine::catalog::backup::{KEEP_DAYS_MAX, REGISTER_SINCE, SetBackup};
+use engine::catalog::{Command, HubView, Refusal};
 use futures_util::future::BoxFuture;
 use node::HubError;
 use node::catalog::access::audited;
@@ -32,6 +32,7 @@ impl ObjectStores {
         Box::pin(async move {
             require_cluster_version(&self.node).await?;
             let command = SetBackup { nonce: self.nonce(), ..command };
+            Box::pin(self.check_can_leave(&command)).await?;
             if command.url.is_empty() {
                 return Ok(PreparedBackup { command, is_new: false, ends_encryption: false });
             }
@@ -70,6 +71,21 @@ impl ObjectStores {
                 ends_encryption,
             })
         })
+    }
+
+    /// Refuses to move or disable a backup while the catalog cannot record that.
+    async fn check_can_leave(&self, command: &SetBackup) -> Result<(), OperationError> {
+        let catalog = self.node.catalog();
+        if catalog.has_cluster_version(REGISTER_SINCE).await? {
+            return Ok(());
+        }
+        let url = command.url.parse::<Location>().map(|it| it.url().to_owned()).unwrap_or_default();
+        let leaves = |it: &HubView| it.name == command.hub && it.backup.is_enabled() && it.backup.url != url;
+        if catalog.hubs().await?.iter().any(leaves) {
+            Err(HubError::Barred(Refusal::NodesOlder).into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Refuses a bare mount point. For a directory that is no store yet, returns the longest part that exists.

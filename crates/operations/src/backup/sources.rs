@@ -103,21 +103,21 @@ impl BackupService {
             found => return Ok(found?),
         };
         let time = selector.at.map_or_else(String::new, |at| format!(" at {}", show_time(at)));
-        let advice = Box::pin(self.location_advice(selector, &history)).await;
-        let advice = advice.filter(|_| !why.contains("--from")).unwrap_or_default();
+        let advice = Box::pin(self.location_advice(selector, &history)).await.unwrap_or_default();
         Err(Error::NoRestorePoint(format!("{:?} has no restore point{time}: {why}{advice}", selector.hub))
             .into())
     }
 
     /// Names the hub's other locations, unless the selector's time lies within its current archive.
     async fn location_advice(&self, selector: &Selector, history: &HubHistory) -> Option<String> {
-        let view =
-            self.stores.hubs_with_locations().await.ok()?.into_iter().find(|it| it.name == selector.hub)?;
+        let view = self.node.catalog().hubs().await.ok()?.into_iter().find(|it| it.name == selector.hub)?;
         let started = history.archives().first().map(|it| Timestamp::from(it.1.started));
         let is_current =
             view.backup.url == history.url && started.zip(selector.at).is_some_and(|it| it.0 <= it.1);
         let all = std::iter::once(&view.backup.url).chain(view.former_locations.iter().rev());
-        let others = all.filter(|it| !it.is_empty() && **it != history.url);
+        // The error itself names the location to which the history points.
+        let others = all
+            .filter(|it| !it.is_empty() && **it != history.url && Some(*it) != history.moved_to(selector.at));
         let options = Vec::from_iter(others.map(|it| format!("--from {}", api::shell_word(it))));
         (!options.is_empty() && !is_current && selector.archive.is_none())
             .then(|| format!(". The hub has other backup locations; pass {}", options.join(" or ")))

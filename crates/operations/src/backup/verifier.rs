@@ -8,6 +8,7 @@ use archive::damage::Markers;
 use archive::history::Histories;
 use archive::{Archive, Error, retention};
 use engine::catalog::HubView;
+use engine::catalog::backup::Token;
 use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use node::jobs::{Job, JobError, JobSpec, Next};
@@ -63,7 +64,9 @@ impl BackupService {
             }
             // The owner verifies the earlier archives too. For any other cluster, the newest is not its own.
             let histories = Histories::load_records(&archive.bucket, &hub.name).await?;
-            let is_owner = histories.of_archive(&archive.id).is_some_and(|it| it.is_written_by(&archive.id));
+            let is_owner = histories
+                .of_archive(&archive.id)
+                .is_some_and(|it| it.token(None) == Token::writing(&archive.id));
             let only = (!is_owner).then(|| archive.id.clone());
             let selector = Selector { hub: hub.name.clone(), archive: only, ..Selector::default() };
             match self.verify(&selector, Arc::default()).await {

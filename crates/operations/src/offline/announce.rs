@@ -1,7 +1,7 @@
 //! Tells returning nodes of a recovery through the backup stores, in case they cannot reach a survivor.
 //!
 //! Survivors write their receipt to the stores that they use. Every node polls for a receipt that expels it, in every
-//! location that the cluster has ever backed up to: a survivor may have missed any later change.
+//! location that the catalog knows: a survivor may have missed any later change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use archive::objects::ClusterRecovery;
 use control::Layout;
-use engine::time::Timestamp;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -25,11 +24,8 @@ use super::files::DataDir;
 use crate::backup::{LOCATION_WAIT, ObjectStores, is_in_use};
 
 const POLL_EVERY: Duration = Duration::from_secs(60);
-/// How long the audit log has to answer, and how soon it is read again if it does not.
-const AUDIT_WAIT: Duration = Duration::from_secs(2);
-
-/// When the audit log first names each location.
-type Named = BTreeMap<String, Timestamp>;
+/// How long the catalog has to answer, and how soon it is read again if it does not.
+const CATALOG_WAIT: Duration = Duration::from_secs(2);
 
 /// What a node does in a location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +54,7 @@ pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
         stores: Arc::clone(stores),
         me,
         receipt: dir.receipt().ok().flatten().map(|it| ClusterRecovery { reaches_former_users: true, ..it }),
-        named: Named::new(),
+        left: BTreeMap::new(),
         due: BTreeMap::new(),
     };
     let spec = JobSpec::on_every_node("cluster recovery announcer")
@@ -71,8 +67,9 @@ struct Announcer {
     stores: Arc<ObjectStores>,
     me: NodeRecord,
     receipt: Option<ClusterRecovery>,
-    /// Empty until the catalog has had a quorum, without which the node does not serve either.
-    named: Named,
+    /// The locations of removed hubs and of pending fences. Empty until the catalog has had a quorum, without which the
+    /// node does not serve either.
+    left: BTreeMap<String, Role>,
     /// Monotonic time of the next exchange with each location. A new location is due at once.
     due: BTreeMap<(String, Role), Duration>,
 }
@@ -81,9 +78,8 @@ impl Announcer {
     /// Exchanges with the locations that are due. Returns whether one of them expels this node.
     async fn is_expelled(&mut self) -> bool {
         let node = self.stores.node();
-        let (recovered, now) =
-            (self.receipt.as_ref().map(|it| it.at.into()), node.platform().clock.monotonic());
-        let mut locations = locations(&node.catalog().cached(), &self.named, recovered);
+        let now = node.platform().clock.monotonic();
+        let mut locations = locations(&node.catalog().cached(), &self.left);
         self.due.retain(|_, due| now < *due);
         locations.retain(|it| !self.due.contains_key(it));
         self.due.extend(locations.iter().map(|it| (it.clone(), now + POLL_EVERY)));
@@ -140,10 +136,15 @@ impl Announcer {
         Ok(false)
     }
 
-    /// Returns whether the audit log has answered.
-    async fn read_audit_log(&mut self) -> bool {
-        let Ok(Ok(named)) = timeout(AUDIT_WAIT, self.stores.named_locations()).await else { return false };
-        self.named = named;
+    /// Returns whether the catalog has answered.
+    async fn read_catalog(&mut self) -> bool {
+        let read = timeout(CATALOG_WAIT, self.stores.node().catalog().backups()).await;
+        let Ok(Ok(backups)) = read else { return false };
+        for head in backups.registers.into_iter().filter_map(|it| it.head) {
+            self.left.entry(head.url).or_insert(Role::Former);
+        }
+        // The dead nodes still use a store that has missed a survivor's departure, also once it has recorded that.
+        self.left.extend(backups.fences.into_iter().map(|it| (it.url, Role::Fallback)));
         true
     }
 }
@@ -151,9 +152,9 @@ impl Announcer {
 impl Job for Announcer {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            // The cached locations come first, because the audit log needs a quorum.
+            // The cached locations come first, because the catalog needs a quorum.
             let mut is_expelled = self.is_expelled().await;
-            let has_read = !is_expelled && self.read_audit_log().await;
+            let has_read = !is_expelled && self.read_catalog().await;
             is_expelled = is_expelled || self.is_expelled().await;
             let node = self.stores.node();
             if is_expelled {
@@ -162,41 +163,28 @@ impl Job for Announcer {
             }
             let now = node.platform().clock.monotonic();
             let next = self.due.values().min().map_or(POLL_EVERY, |due| due.saturating_sub(now));
-            Ok(Next::Poll(if has_read { next } else { next.min(AUDIT_WAIT) }))
+            Ok(Next::Poll(if has_read { next } else { next.min(CATALOG_WAIT) }))
         })
     }
 }
 
-/// Every location of the cluster. `recovered` is the time of the recovery that this node has survived.
-fn locations(layout: &Layout, named: &Named, recovered: Option<Timestamp>) -> BTreeSet<(String, Role)> {
+/// Every location of the cluster, also those of its removed hubs.
+fn locations(layout: &Layout, left: &BTreeMap<String, Role>) -> BTreeSet<(String, Role)> {
     let backed_up = layout.hubs.iter().filter(|hub| hub.backup.is_enabled() && hub.deleted.is_none());
     let current = BTreeSet::from_iter(backed_up.map(|hub| &hub.backup.url));
-    let former = former_role(&current, named, recovered);
+    let role = |url: &String| match current.contains(url) {
+        true => Role::Current,
+        false if current.is_empty() => Role::Fallback,
+        false => left.get(url).copied().unwrap_or(Role::Former),
+    };
     let cached = layout.hubs.iter().flat_map(|hub| hub.former_locations.iter().chain([&hub.backup.url]));
-    let known = cached.chain(named.keys()).filter(|url| !url.is_empty());
-    known.map(|url| (url.clone(), if current.contains(url) { Role::Current } else { former })).collect()
-}
-
-/// Former locations are written only if every current one is newer than the recovery.
-fn former_role(current: &BTreeSet<&String>, named: &Named, recovered: Option<Timestamp>) -> Role {
-    let are_newer = |at: Timestamp| current.iter().all(|url| named.get(*url).is_some_and(|it| *it > at));
-    if recovered.is_some_and(are_newer) { Role::Fallback } else { Role::Former }
+    let known = cached.chain(left.keys()).filter(|url| !url.is_empty());
+    known.map(|url| (url.clone(), role(url))).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_survivor_writes_to_former_locations_only_if_the_dead_nodes_may_know_no_current_one() {
-        let at = |seconds| Timestamp::ZERO.plus(Duration::from_secs(seconds));
-        let [old, new, unaudited] = ["old", "new", "unaudited"].map(str::to_owned);
-        let named = Named::from([(old.clone(), at(1)), (new.clone(), at(3))]);
-        let roles = [vec![], vec![&new], vec![&new, &old], vec![&unaudited]]
-            .map(|current| former_role(&current.into_iter().collect(), &named, Some(at(2))));
-        assert_eq!(roles, [Role::Fallback, Role::Fallback, Role::Former, Role::Former]);
-        assert_eq!(former_role(&BTreeSet::new(), &named, None), Role::Former);
-    }
 
     #[test]
     fn a_receipt_of_the_last_release_counts_only_in_a_current_location() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::{Omission, shell_word};
-use archive::history::{Cause, Histories, History, LOCATIONS_MAX, Record, incarnation};
+use archive::history::{Cause, Histories, History, MOVES_MAX, Record, incarnation};
 use archive::objects::CatalogSnapshot;
 use archive::{Bucket, Timeline, show_time};
 use engine::catalog::backup::{Backups, RestoreJob, RestoreStage};
@@ -54,7 +54,7 @@ pub fn missed<'a>(
             plan: first.plan,
             at: first.began.into(),
             audit_number: catalog.cluster_settings().await?.audit_head.map_or(0, |it| it.number),
-            hubs: stores.hubs_with_locations().await?,
+            hubs: catalog.hubs().await?,
             backups: catalog.backups().await?,
             credentials: catalog.credentials().await?,
             jobs,
@@ -124,7 +124,7 @@ impl Recovered {
             search.add(last.unwrap_or(&hub.backup.url));
         }
         self.backups.default.iter().for_each(|it| search.add(&it.url));
-        let limit = search.urls.len() + LOCATIONS_MAX;
+        let limit = search.urls.len() + MOVES_MAX;
         while let Some(url) = search.urls.get(read).filter(|_| read < limit).cloned() {
             read += 1;
             let missed = Box::pin(self.missed_at(&url, &mut search, connect));
@@ -139,7 +139,7 @@ impl Recovered {
         }
         found.extend(search.lost_catalog.iter().flat_map(|it| self.of_catalog(it, &search.urls)));
         let mut all = Vec::new();
-        for omission in found.into_iter().flat_map(|it| [self.unlink(&it), Some(it)]).flatten() {
+        for omission in found {
             if !all.contains(&omission) {
                 all.push(omission);
             }
@@ -188,7 +188,7 @@ impl Recovered {
             {
                 place.lacks_snapshot = !archive::stage::salvage::has_snapshots(archive).await?;
             }
-            found.extend(self.of_record(&place, history, last, &cluster));
+            found.extend(self.of_record(&place, history, last, &cluster).into_iter().flatten());
         }
         let catalogs = [self.lost_catalog(&bucket, &cluster).await?, search.lost_catalog.take()];
         search.lost_catalog = catalogs.into_iter().flatten().max_by_key(|it| it.audit_number);
@@ -227,14 +227,15 @@ impl Recovered {
         format!("outlast hub restore {hub} --from {url} --archive {archive} {target}")
     }
 
-    /// The step that must precede a remedy which replaces a linked hub.
-    fn unlink(&self, next: &Omission) -> Option<Omission> {
-        let words = next.remedy.as_ref()?.strip_prefix("outlast hub restore ")?.strip_suffix(" --replace")?;
-        let (hub, _) = words.split_once(' ')?;
-        let is_linked = self.backups.links.iter().any(|it| it.hub == hub)
-            || self.hubs.iter().any(|it| it.name == hub && it.backup.link.is_some());
-        let problem = format!("task hub {hub:?} is linked, and cannot be replaced until its link has ended");
-        is_linked.then(|| omission(problem, format!("outlast link delete {hub}")))
+    /// A problem whose remedy is a restore, after the step that a linked hub needs first.
+    fn offer_restore(&self, problem: String, name: &str, url: &str, archive: &str) -> Vec<Omission> {
+        let is_linked = self.local(name).is_some_and(|hub| {
+            hub.deleted.is_none()
+                && (hub.backup.link.is_some() || self.backups.links.iter().any(|it| it.hub == name))
+        });
+        let linked = format!("task hub {name:?} is linked, and cannot be replaced until its link has ended");
+        let unlink = is_linked.then(|| omission(linked, format!("outlast link delete {}", shell_word(name))));
+        unlink.into_iter().chain([omission(problem, self.restore(name, url, archive))]).collect()
     }
 
     fn local(&self, name: &str) -> Option<&HubView> {
@@ -294,7 +295,7 @@ impl Recovered {
         history: &History,
         last: &Record,
         cluster: &str,
-    ) -> Option<Omission> {
+    ) -> Option<Vec<Omission>> {
         let url = place.url;
         let (name, hub, local) = (&history.hub, shell_word(&history.hub), self.local(&history.hub));
         if self.has_restored(name, &last.archive) {
@@ -302,7 +303,7 @@ impl Recovered {
         }
         let (archive, at, cause) = (&last.archive, show_time(last.time()), last.cause().name());
         let list = |url: &str| format!("outlast backup list {hub} --from {}", shell_word(url));
-        Some(if last.cluster != cluster && last.cluster != self.backups.cluster {
+        let missed = if last.cluster != cluster && last.cluster != self.backups.cluster {
             local?;
             omission(
                 format!("another cluster has owned task hub {name:?} since {at}, with archive {archive}"),
@@ -351,10 +352,13 @@ impl Recovered {
                     list(url),
                 ),
                 // After a move, the archive to restore is in the new location.
-                (None, _) if last.moved_to.is_empty() => omission(problem, self.restore(name, url, archive)),
+                (None, _) if last.moved_to.is_empty() => {
+                    return Some(self.offer_restore(problem, name, url, archive));
+                }
                 (Some(_) | None, _) => omission(problem, list(url)),
             }
-        })
+        };
+        Some(vec![missed])
     }
 
     /// The histories cover the hubs at `urls`.
@@ -369,7 +373,7 @@ impl Recovered {
             }
             if !hub.url.is_empty() {
                 let problem = format!("task hub {:?} has a newer backup at {}", hub.name, hub.url);
-                found.push(omission(problem, self.restore(&hub.name, &hub.url, &hub.archive)));
+                found.extend(self.offer_restore(problem, &hub.name, &hub.url, &hub.archive));
             } else if self.hubs.iter().all(|it| it.name != hub.name) {
                 let problem =
                     format!("task hub {:?} is lost: no survivor knows it, and it had no backup", hub.name);
@@ -444,11 +448,11 @@ mod tests {
     #[test]
     fn a_linked_hub_leaves_its_link_before_it_is_replaced() {
         let links = vec![LinkRow { hub: "a".to_owned(), ..LinkRow::default() }];
-        let recovered = recovered(Backups { links, ..Backups::default() });
-        let before =
-            ["a --archive x --replace", "a --archive x --as c", "b --archive x --replace"].map(|rest| {
-                recovered.unlink(&omission(String::new(), format!("outlast hub restore {rest}")))?.remedy
-            });
-        assert_eq!(before, [Some("outlast link delete a".to_owned()), None, None]);
+        let hub = node::testing::layout::layout().hubs.remove(0);
+        let hubs = ["a", "b"].map(|name| HubView { name: name.to_owned(), ..hub.clone() });
+        let recovered = Recovered { hubs: hubs.into(), ..recovered(Backups { links, ..Backups::default() }) };
+        let first = ["a", "b"]
+            .map(|hub| recovered.offer_restore(String::new(), hub, "u", "x").remove(0).remedy.unwrap());
+        assert_eq!(first, ["outlast link delete a", "outlast hub restore b --from u --archive x --replace"]);
     }
 }

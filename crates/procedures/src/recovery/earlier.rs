@@ -33,13 +33,17 @@ impl EarlierArchives {
         }
         let urls = BTreeSet::from_iter(hub.former_locations.iter().chain([&hub.backup.url]));
         let reads: Vec<_> = urls.into_iter().map(|url| Box::pin(read_location(host, hub, url))).collect();
-        let (mut found, mut unread) = (Vec::new(), None);
+        let (mut found, mut since, mut unread) = (Vec::new(), 0, None);
         for read in join_all(reads).await {
             match read {
-                Ok(archives) => found.extend(archives),
+                Ok(Listing { archives, taken_over }) => {
+                    found.extend(archives);
+                    since = since.max(taken_over);
+                }
                 Err(error) => unread = Some((error.code(), error.to_string())),
             }
         }
+        found.retain(|it| it.0.generation >= since);
         found.sort_by_key(|it| Reverse(it.0.generation));
         Self { archives: found, unread }
     }
@@ -72,19 +76,23 @@ impl EarlierArchives {
     }
 }
 
-async fn read_location(
-    host: &impl Host,
-    hub: &HubView,
-    url: &str,
-) -> Result<Vec<(Record, Archive)>, OperationError> {
+/// A hub's earlier archives in one location.
+struct Listing {
+    /// Each with its first record.
+    archives: Vec<(Record, Archive)>,
+    /// The generation of the hub's last takeover. An archive before that may hold another owner's entries.
+    taken_over: u64,
+}
+
+async fn read_location(host: &impl Host, hub: &HubView, url: &str) -> Result<Listing, OperationError> {
     let read = async { Ok::<_, OperationError>(own_archives(&host.bucket(url)?, hub).await?) };
     let read = unless(host.sleep(LOCATION_WAIT), Box::pin(read)).await;
     read.unwrap_or_else(|| Err(Error::Unavailable(format!("no response within {LOCATION_WAIT:?}")).into()))
         .map_err(|why| OperationError::Coded(why.code(), format!("{url} cannot be read: {why}")))
 }
 
-/// The hub's earlier archives in one location, each with its first record. Those of a copy of its cluster are left out.
-async fn own_archives(bucket: &Bucket, hub: &HubView) -> Result<Vec<(Record, Archive)>, Error> {
+/// Those of a copy of the hub's cluster are left out.
+async fn own_archives(bucket: &Bucket, hub: &HubView) -> Result<Listing, Error> {
     let histories = Histories::load_records(bucket, &hub.name).await?;
     let records = Vec::from_iter(histories.all.iter().flat_map(|it| &it.records));
     let given_up = records.iter().filter(|it| matches!(it.cause(), Cause::Abandoned | Cause::Expired));
@@ -100,7 +108,9 @@ async fn own_archives(bucket: &Bucket, hub: &HubView) -> Result<Vec<(Record, Arc
             }
         }
     }
-    Ok(found)
+    let takeovers =
+        records.iter().filter(|it| it.incarnation == incarnation(hub) && it.cause().is_takeover());
+    Ok(Listing { archives: found, taken_over: takeovers.map(|it| it.generation).max().unwrap_or(0) })
 }
 
 /// `None` if two copies of a cluster have written to the archive.

@@ -37,7 +37,7 @@ const TABLE: &[(&str, &[&str])] = &[
 ];
 /// Banned from the engine's transitive dependencies, so that it has no runtime, randomness or I/O.
 const ENGINE_WITHOUT: &[&str] = &["tokio", "rand", "rand_core", "getrandom", "raft", "redb", "mio", "rustix"];
-const ENGINE_DIRECT_MAX: usize = 3;
+const ENGINE_DIRECT_MAX: usize = 4;
 /// Dependencies that one crate alone may name: no type of theirs goes further.
 const OWNERS: &[(&str, &str)] =
     &[("raft", "replication"), ("redb", "storage"), ("object_store", "operations")];

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use runtime::observe::codes;
 
 use crate::args::{Global, duration};
 use crate::client::Client;
@@ -59,7 +60,8 @@ pub(crate) struct Thaw {
     /// Do not wait until a restored hub has its minimum number of replicas
     #[arg(long)]
     accept_single_copy: bool,
-    /// Take over although the source cluster may be running, and give up its later writes
+    /// Take over although the source cluster may be running, and give up its later writes. The thaw then waits until
+    /// the source must have stopped
     #[arg(long)]
     force: bool,
     /// How long to wait for replicas, and for the source to stay silent
@@ -98,14 +100,23 @@ impl Thaw {
                     "thaw task hub {name:?}, which may repeat activities that have already run"
                 ))?;
             }
-            self.wait_until_ready(&client, receipt.value.clone(), global).await?;
+            let started = Instant::now();
+            self.wait_until_ready(&client, (receipt.value.clone(), self.force), started, global).await?;
             let query = api::ThawQuery {
                 dry_run: false,
                 force: self.force,
                 attest_source_dead,
                 accept_single_copy: self.accept_single_copy,
             };
-            receipt = client.send(api::thaw_hub(name, &query)).await?;
+            receipt = match client.send(api::thaw_hub(name, &query)).await {
+                // The takeover is recorded, and the source needs time to read it.
+                Err(failed) if self.force && failed.is(&codes::SOURCE_MAY_RUN) => {
+                    let plan = client.dry_if(true).send(self.plan()).await?.value;
+                    self.wait_until_ready(&client, (plan, false), started, global).await?;
+                    client.send(api::thaw_hub(name, &query)).await?
+                }
+                sent => sent?,
+            };
         }
         output::show(&receipt, THAWED, global)?;
         if let Some(why) = &receipt.blocker {
@@ -127,18 +138,16 @@ impl Thaw {
     async fn wait_until_ready(
         &self,
         client: &Client,
-        mut plan: api::FreezeReceipt,
+        (mut plan, skips_source): (api::FreezeReceipt, bool),
+        started: Instant,
         global: &Global,
     ) -> Result<(), Failed> {
-        let (mut line, started) = (ProgressLine::new(global), Instant::now());
+        let mut line = ProgressLine::new(global);
         while started.elapsed() < self.timeout {
-            let (is_blocked, lacking) = (plan.blocker.is_some() && !self.force, plan.under_replicated);
+            let (is_blocked, lacking) = (plan.blocker.is_some() && !skips_source, plan.under_replicated);
             line.show(&match plan.blocker_ends_in_ms {
                 Some(left) if is_blocked => {
-                    format!(
-                        "checking that the source has stopped: {}s (--force skips this)",
-                        left.div_ceil(1_000)
-                    )
+                    format!("waiting until the source must have stopped: {}s", left.div_ceil(1_000))
                 }
                 _ if is_blocked || lacking == 0 || self.accept_single_copy => break,
                 _ => format!("partitions waiting for replicas: {lacking} (--accept-single-copy skips this)"),

@@ -51,7 +51,8 @@ pub struct Origin {
     /// Whether the first thaw takes the hub over from another cluster.
     #[prost(bool, tag = "5")]
     pub supersedes: bool,
-    /// The owner that it supersedes. From cluster version 6 on; before, that is the source.
+    /// The owner that it follows in the register, if that is not the hub which it replaces. From cluster version 6 on;
+    /// before, that is the source. A restore that supersedes no owner follows that hub's deletion.
     #[prost(message, optional, boxed, tag = "6")]
     pub takeover: Option<Box<Takeover>>,
     /// The hub writes nothing to its source and sends no webhooks. From cluster version 6 on.

@@ -1,11 +1,13 @@
 //! This cluster's side of each link. Field numbers are never reused.
 //!
-//! The ownership records in the store decide which cluster owns a hub. The catalog only reserves the hub's name on a
-//! standby, and creates or retires the hub after a record has moved it. The exception is an [`OfflineFailover`].
+//! The link's records in the store hand a hub over. The catalog reserves the hub's name on a standby, and creates or
+//! retires the hub after a record has moved it, or in an [`OfflineFailover`]. The new hub then enters the register.
 
 use bytes::Bytes;
 
-use super::{BACKUP_SINCE, KEEP_DAYS, Origin, RELOCATION_SINCE, SetBackup};
+use super::{
+    BACKUP_SINCE, Cause, KEEP_DAYS, Origin, Predecessors, RELOCATION_SINCE, RegisterHead, SetBackup,
+};
 use crate::catalog::rows::{self, HubRow};
 use crate::catalog::{AdminOp, AuditText, CreateHub, Effect, Placed, Refusal, Reply, State, is_hub_name};
 use crate::id::HubId;
@@ -381,7 +383,7 @@ impl State<'_> {
         let Some(mut row) = self.row(&link.hub)? else { return Ok(()) };
         let keep_days = row.backup.as_ref().map_or(KEEP_DAYS, |it| it.keep_days);
         let unchanged = SetBackup { url: to.url.clone(), keep_days, ..SetBackup::default() };
-        self.configure_backup(&mut row, &link.moving.take_if(|it| it.url == to.url).unwrap_or(unchanged));
+        self.change_backup(&mut row, &link.moving.take_if(|it| it.url == to.url).unwrap_or(unchanged))?;
         let config = LinkConfig { cluster: self.meta.backup_cluster.clone(), lease_ms: to.lease_ms };
         self.store_with_link(&mut row, Some(config))
     }
@@ -423,6 +425,9 @@ impl State<'_> {
         self.restored_lease(id, &command, adopted, None)?;
         let config = LinkConfig { cluster: self.meta.backup_cluster.clone(), lease_ms: *lease_ms };
         self.store_with_link(&mut row, (!origin.attested).then_some(config))?;
+        let taken = vec![RegisterHead::writing(&link.url, origin.taken_archive())];
+        let record = self.founding_record(&row, Cause::Promoted, None)?;
+        self.record_start(&row, record, Predecessors { taken, ..Predecessors::default() })?;
         if origin.attested {
             self.add_pending_fence(link)?;
         }

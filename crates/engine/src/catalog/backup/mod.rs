@@ -3,13 +3,14 @@
 mod fence;
 mod job;
 mod link;
-mod ownership;
+mod record;
+mod register;
 mod restore;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-pub use fence::PendingFence;
+pub use fence::{PendingFence, PendingRecord};
 pub use job::{
     Activity, CutPoint, Founding, Origin, RestoreJob, RestoreStage, RestoreStep, Takeover, Transferred,
     UpdateRestore,
@@ -18,8 +19,11 @@ pub use link::{
     ChangeLink, JoinLink, LinkConfig, LinkRow, LinkStep, ObservedRecord, OfflineFailover, OfflineStep,
     Promotion, Relocation,
 };
-pub use ownership::{BranchArchive, SupersededName};
+pub use record::{Cause, Record, Token, incarnation};
+use register::Predecessors;
+pub use register::{BranchArchive, RegisterHead, RegisterRow, SupersededName, TakeOver};
 
+use super::recovery::RecoveryJob;
 use super::replicas::find_hub;
 use super::rows::{self, CatalogRow, HubRow, meta_key};
 use super::{AdminOp, AuditText, Command, POLICY_SINCE, Refusal, Reply, State};
@@ -35,6 +39,8 @@ pub const TAKEOVER_SINCE: u32 = 6;
 pub const RELOCATION_SINCE: u32 = 6;
 /// The cluster version that [`super::ClusterSettings::encrypts_backups`] needs.
 pub const ENCRYPTION_SINCE: u32 = 6;
+/// The cluster version from which the catalog stores the records of registers, and knows [`TakeOver`].
+pub const REGISTER_SINCE: u32 = 7;
 /// How many former backup locations a hub remembers.
 const FORMER_LOCATIONS_MAX: usize = 8;
 /// Retention period unless the operator sets another.
@@ -113,6 +119,9 @@ pub struct Backups {
     /// Oldest first.
     #[prost(message, repeated, tag = "176")]
     pub fences: Vec<PendingFence>,
+    /// By hub name.
+    #[prost(message, repeated, tag = "6")]
+    pub registers: Vec<RegisterRow>,
 }
 
 /// Reads the cluster default and the restores.
@@ -127,6 +136,7 @@ pub fn backups(rows: &WorkingSet) -> Result<Backups, Needs> {
         restores: restore::jobs(&tx)?,
         links: link::links(&tx)?,
         fences: fence::pending(&tx)?,
+        registers: register::registers(&tx)?,
     })
 }
 
@@ -155,7 +165,7 @@ impl State<'_> {
         if row.backup.as_ref().is_some_and(|it| it.link.is_some() && it.url != command.url) {
             return Ok(Reply::Refused(Refusal::Linked));
         }
-        self.configure_backup(&mut row, command);
+        self.change_backup(&mut row, command)?;
         self.store(&row)?;
         Ok(Reply::Done(row.view()))
     }
@@ -187,31 +197,43 @@ impl State<'_> {
         self.meta.backup_default = Some(command.clone()).filter(|it| !it.url.is_empty());
         for (_, bytes) in self.tx.range(&Range::all(KeyBuilder::table(rows::HUB), usize::MAX))? {
             let mut row: HubRow = decode(&bytes);
-            self.inherit_backup(&mut row);
+            self.inherit_backup(&mut row)?;
             self.store(&row)?;
         }
         Ok(Reply::Noted)
     }
 
     /// Gives the cluster default to a hub that was never configured.
-    pub(super) fn inherit_backup(&mut self, row: &mut HubRow) {
+    pub(super) fn inherit_backup(&mut self, row: &mut HubRow) -> Loaded<()> {
+        self.default_for(row).map_or(Ok(()), |default| self.change_backup(row, &default))
+    }
+
+    fn default_for(&self, row: &HubRow) -> Option<SetBackup> {
         let is_scratch = if self.has_cluster_version(POLICY_SINCE) {
             row.drill != 0
         } else {
             super::drills::is_scratch_name(&row.name)
         };
-        let inherits = row.backup.is_none() && !row.volatile && !is_scratch;
-        if let Some(default) = self.meta.backup_default.clone().filter(|_| inherits) {
-            self.configure_backup(row, &default);
-        }
+        self.meta.backup_default.clone().filter(|_| row.backup.is_none() && !row.volatile && !is_scratch)
     }
 
-    /// Continues a hub's backup in a new archive, because no cut can span a lineage change.
-    pub(super) fn start_new_archive(&mut self, hub: HubId) -> Loaded<()> {
-        let Some(mut row) = find_hub(&self.tx, hub)? else { return Ok(()) };
+    /// Changes the backup of a hub that keeps its lineage.
+    fn change_backup(&mut self, row: &mut HubRow, command: &SetBackup) -> Loaded<()> {
+        let before = self.register_head(row)?;
+        self.configure_backup(row, command);
+        self.record_location(row, before)
+    }
+
+    /// Continues a recovered hub's backup in a new archive, because no cut can span a lineage change.
+    pub(super) fn start_new_archive(&mut self, job: &RecoveryJob) -> Loaded<()> {
+        let Some(mut row) = find_hub(&self.tx, HubId(job.hub))? else { return Ok(()) };
+        let own = self.register_head(&row)?;
         let Some(old) = row.backup.take_if(|it| it.is_enabled()) else { return Ok(()) };
         let nonce = format!("{} {} {}", old.archive, self.at.seconds(), self.at.nanos()).into();
         self.continue_backup(&mut row, old, nonce);
+        let mut record = self.new_record(&row, Cause::Recovered)?;
+        record.add_recovery(job);
+        self.record_start(&row, record, Predecessors { own, ..Predecessors::default() })?;
         self.store(&row)
     }
 

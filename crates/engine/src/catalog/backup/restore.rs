@@ -124,14 +124,16 @@ impl State<'_> {
         }
         let mut row = self.new_hub_row(HubId(job.id), &command)?;
         row.origin = Some(self.inherit_fences(&job.origin)?);
-        match &job.backup {
-            Some(backup) => self.configure_backup(&mut row, backup),
-            None => self.inherit_backup(&mut row),
+        if let Some(backup) = job.backup.clone().or_else(|| self.default_for(&row)) {
+            self.configure_backup(&mut row, &backup);
         }
         self.restored_lease(HubId(job.id), &command, &founding.adopted, replaced.as_ref())?;
-        if let Some(old) = replaced {
+        if let Some(old) = &replaced {
             row.former_locations.clone_from(&old.former_locations);
             self.remember_location(&mut row, old.backup.as_ref());
+        }
+        self.record_restore(&row, replaced.as_ref(), job.at)?;
+        if let Some(old) = replaced {
             self.effects.push(Effect::Close(HubId(old.number)));
             self.store(&HubRow { name: job.replaced_name(), deleted: Some(self.at.into()), ..old })?;
         }

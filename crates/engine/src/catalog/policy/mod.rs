@@ -8,7 +8,7 @@ mod table;
 pub use table::{AdminOp, Guard, Rules, Scratch};
 
 use super::audit::TEXT_BYTES_MAX;
-use super::backup::{BACKUP_SINCE, ENCRYPTION_SINCE, TAKEOVER_SINCE};
+use super::backup::{BACKUP_SINCE, ENCRYPTION_SINCE, REGISTER_SINCE, TAKEOVER_SINCE};
 use super::drills::{DRILLS_SINCE, DrillStep};
 use super::recovery::RECOVERY_SINCE;
 use super::services::{ChangeService, RESOURCES_SINCE, SERVICES_SINCE};
@@ -150,7 +150,11 @@ impl Command {
             Self::SetBackup(it) => it.audit_text().into(),
             Self::BeginRestore(it) => Policy::from(it.audit_text())
                 .needs(TAKEOVER_SINCE, it.origin.rehearsal || it.origin.takeover.is_some()),
-            Self::BranchArchive(_) | Self::SetSuperseded(_) => Policy::bookkeeping(TAKEOVER_SINCE),
+            Self::BranchArchive(it) => {
+                Policy::bookkeeping(TAKEOVER_SINCE).needs(REGISTER_SINCE, !it.cut.is_empty())
+            }
+            Self::SetSuperseded(_) => Policy::bookkeeping(TAKEOVER_SINCE),
+            Self::TakeOver(_) => Policy::bookkeeping(REGISTER_SINCE),
             Self::EncryptBackups(_) => Policy::bookkeeping(ENCRYPTION_SINCE),
             Self::UpdateRestore(it) => Policy::job_step(it.audit_text(), it.since()),
             Self::ChangeLink(it) => Policy::job_step(it.audit_text(), BACKUP_SINCE).needs(it.since(), true),

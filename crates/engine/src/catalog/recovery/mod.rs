@@ -30,7 +30,7 @@ fn key(id: u32) -> Key {
     KeyBuilder::table(rows::RECOVERY).small(id).key()
 }
 
-fn jobs(tx: &Transaction<'_>) -> Loaded<Vec<RecoveryJob>> {
+pub(super) fn jobs(tx: &Transaction<'_>) -> Loaded<Vec<RecoveryJob>> {
     let page = tx.range(&Range::all(KeyBuilder::table(rows::RECOVERY), usize::MAX))?;
     Ok(page.iter().map(|(_, bytes)| decode(bytes)).collect())
 }
@@ -114,7 +114,7 @@ impl State<'_> {
             }
         }
         if update.step == Some(RecoveryStep::Replicated(())) {
-            self.start_new_archive(hub)?;
+            self.start_new_archive(&job)?;
         }
         self.store_recovery(&job)
     }

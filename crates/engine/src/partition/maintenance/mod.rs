@@ -29,8 +29,10 @@ pub const FROZEN_MANUALLY: &str = "manual";
 pub const FROZEN_DELETING: &str = "deleting";
 /// Freeze reason of a restored hub that has not run yet.
 pub const FROZEN_RESTORED: &str = "restored";
-/// Freeze reason of a hub that another cluster has taken over from its archive.
+/// Freeze reason of a hub that has lost its register.
 pub const FROZEN_SUPERSEDED: &str = "superseded";
+/// Freeze reason of such a hub once it has taken the register back, until the previous owner must have stopped.
+pub const FROZEN_TAKING_OVER: &str = "taking-over";
 
 /// Freeze reason of a hub whose archive a copy of its cluster writes too.
 pub fn fork_reason(archive: &str) -> String {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ArchiveExpiry, ExpireRequest, ExpiryReceipt};
-use archive::history::{Cause, History, LocalCatalog, Record, activity, expiry_time, is_pinned, objects_of};
+use archive::history::{Cause, History, Record, activity, expiry_time, is_pinned, objects_of};
 use archive::objects::Descriptor;
 use archive::stage::Meter;
 use archive::{Archive, Error, link, show_time};
@@ -19,7 +19,7 @@ use prost::Message;
 use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
-use super::HubHistory;
+use super::{HubHistory, LocalCatalog};
 use crate::backup::{BackupService, Selector, is_in_use};
 
 /// Objects between two progress reports.
@@ -53,7 +53,7 @@ async fn reason_to_keep(
     let (user, end) = (user_of(&archive.id, history, catalog), history.end_of(&archive.id));
     if user.is_some()
         || history.is_expired(&archive.id)
-        || (is_named && (end.is_some() || catalog.owns(history)))
+        || (is_named && (end.is_some() || history.head().cluster == catalog.backups.cluster))
     {
         return Ok(user);
     }
@@ -188,9 +188,8 @@ impl BackupService {
         if !history.is_expired(id) {
             // If the store refuses deletes, the archive stays listed. No restore needs this object.
             store.delete(&format!("data/{id}/verified")).await?;
-            let record =
-                Record { archive: id.to_owned(), cluster: descriptor.cluster.clone(), ..Record::default() };
-            history.push(record.followed_by(Cause::Expired, self.now()));
+            let (cause, at, cluster) = (Cause::Expired.into(), self.now().into(), descriptor.cluster.clone());
+            history.push(Record { cause, at, archive: id.to_owned(), cluster, ..Record::default() });
             if !history.save(&archive.bucket).await? {
                 let why = format!("the history of {:?} has just changed; run the command again", history.hub);
                 return Err(OperationError::Coded(&codes::ARCHIVE_IN_USE, why));

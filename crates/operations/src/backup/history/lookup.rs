@@ -1,15 +1,16 @@
 //! Finds the history that a request names, and the archive that holds a time.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use archive::history::{Histories, History, LocalCatalog, Record};
+use archive::history::{Histories, History, Record};
 use archive::objects::Descriptor;
 use archive::{Archive, Bucket, Error, RestoreRange, Timeline, show_time};
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join_all};
 use procedures::OperationError;
 
+use super::LocalCatalog;
 use crate::backup::caveats::Caveats;
 use crate::backup::{BackupService, Location, RestorePoint, Selector};
 
@@ -132,12 +133,17 @@ impl HubHistory {
     ) -> Result<(), OperationError> {
         let Histories { all, archives, unreadable } = &mut self.histories;
         let is_ours = |it: &History| it.involves(cluster) || it.founding(archive).is_some();
+        // A register that points elsewhere may continue in another one here.
+        let is_final = |it: &&Record| it.moved_to.is_empty();
         if let Some(only) = &self.only {
             all.retain(|it| it.founding(only).is_some());
             unreadable.retain(|id, _| id == only);
         } else if all.iter().any(is_ours) {
             keep_with_predecessors(all, &is_ours);
-        } else if all.windows(2).any(|pair| pair[0].head().cluster != pair[1].head().cluster) {
+        } else if BTreeSet::from_iter(all.iter().map(History::head).filter(is_final).map(|it| &it.cluster))
+            .len()
+            > 1
+        {
             let show = |it: &Record| {
                 format!("{} (cluster {}, started {})", it.archive, it.cluster, show_time(it.time()))
             };
@@ -261,6 +267,12 @@ impl HubHistory {
         let mut caveats = Caveats::load(&archive).await?.at(cut.at, at.is_none());
         caveats.replaced = self.replaced_at(&archive.id).filter(|it| Some(*it) < at);
         Ok(RestorePoint { url: self.url.clone(), archive, descriptor, cut, caveats })
+    }
+
+    /// The location in which the hub had continued at a time, or has since.
+    pub(in crate::backup) fn moved_to(&self, at: Option<Timestamp>) -> Option<&String> {
+        let heads = [at.and_then(|at| self.head_at(at)), self.histories.all.last().map(History::head)];
+        heads.into_iter().flatten().map(|it| &it.moved_to).find(|it| !it.is_empty())
     }
 
     fn explain(&self, at: Option<Timestamp>, ranges: &[RestoreRange]) -> String {

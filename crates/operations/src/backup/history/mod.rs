@@ -1,41 +1,64 @@
-//! Hub histories on a running node. Their format and rules are in `archive::history`.
+//! Hub registers and their histories on a running node. The catalog makes the records, and `archive::history` reads them.
 
-mod audited_locations;
-mod departures;
-mod duplicates;
 mod expiry;
 mod fork;
-mod locations;
 mod lookup;
-mod moves;
-mod ownership;
-mod reused_names;
-mod source_check;
-mod survey;
+mod owner;
+mod register;
 mod takeover;
+mod thaw;
 mod watcher;
 
 use std::sync::Arc;
 
-use archive::history::{Histories, LocalCatalog};
-pub(super) use audited_locations::AuditedLocations;
+use archive::history::{Histories, History, Record, incarnation};
+use engine::catalog::HubView;
+use engine::catalog::backup::Backups;
+use engine::catalog::recovery::RecoveryJob;
+use engine::time::Timestamp;
 pub(super) use fork::{ForkChecks, fork_error};
 pub use lookup::HubHistory;
-pub(super) use ownership::Ownership;
 use procedures::OperationError;
 use runtime::tasks::Supervisor;
-pub use source_check::Blocker;
-pub(super) use source_check::SourceCheck;
+pub(super) use thaw::needs_takeover;
+pub use thaw::{Blocker, Takeover};
 
 use super::{BackupService, ObjectStores};
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     watcher::spawn(service, tasks);
-    departures::spawn(service, tasks);
-    duplicates::spawn(service, tasks);
-    locations::spawn(service, tasks);
-    reused_names::spawn(service, tasks);
     expiry::spawn(service, tasks);
+}
+
+/// What readers of a history need from the catalog.
+#[derive(Debug, Clone)]
+pub(super) struct LocalCatalog {
+    /// Deleted hubs too.
+    pub(super) hubs: Vec<HubView>,
+    pub(super) backups: Backups,
+    /// Running recoveries and receipts.
+    pub(super) recoveries: Vec<RecoveryJob>,
+    pub(super) now: Timestamp,
+}
+
+impl LocalCatalog {
+    /// Whether a record describes this very hub, and not an earlier or later one of its name.
+    pub(super) fn is_of(&self, record: &Record, hub: &HubView) -> bool {
+        record.archive == hub.backup.archive
+            || match record.is_derived {
+                true => record.cluster == self.backups.cluster && hub.created <= record.time(),
+                false => record.incarnation == incarnation(hub),
+            }
+    }
+
+    /// The history with a hub's archive, or else with its earlier ones, or else the one that it is to continue.
+    fn history_of<'a>(&self, hub: &HubView, histories: &'a Histories) -> Option<&'a History> {
+        let origin = hub.origin.as_ref().filter(|it| !it.rehearsal);
+        histories
+            .of_archive(&hub.backup.archive)
+            .or_else(|| histories.all.iter().rfind(|it| it.records.iter().any(|it| self.is_of(it, hub))))
+            .or_else(|| histories.of_archive(origin?.taken_archive()))
+    }
 }
 
 impl ObjectStores {
@@ -48,10 +71,9 @@ impl ObjectStores {
     pub(super) async fn local_catalog(&self) -> Result<LocalCatalog, OperationError> {
         let catalog = self.node.catalog();
         Ok(LocalCatalog {
-            hubs: self.hubs_with_locations().await?,
+            hubs: catalog.hubs().await?,
             backups: catalog.backups().await?,
             recoveries: catalog.recoveries().await?,
-            generation: catalog.cluster_settings().await?.backup_generation,
             now: self.node.time_of_day(),
         })
     }

@@ -1,88 +1,124 @@
-//! The catalog leader's task that compares each hub with its history: at once, after a change, and then regularly.
+//! The catalog leader's tasks that check each hub's register, and retry the pending fences.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::catalog::HubView;
-use engine::id::HubId;
+use engine::catalog::backup::{Backups, RegisterHead};
 use futures_util::future::{BoxFuture, join_all};
 use node::jobs::{Job, JobError, JobSpec, Next};
-use runtime::tasks::Supervisor;
+use runtime::observe::codes;
+use runtime::tasks::{Supervisor, TaskSet};
 
-use super::Ownership;
 use crate::backup::{BackupService, is_in_use};
 
 /// Upload intervals between two checks, as between two heads of an idle partition: a minute by default.
 pub(super) const CHECK_INTERVALS: u32 = 12;
+/// The longest pause between two attempts at a pending fence, until its store has been away for [`LOST_AFTER`].
+const RETRY_EVERY: Duration = Duration::from_secs(2);
+const LOST_AFTER: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const RETRY_LOST_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
-    let spec = JobSpec::on_leader("backup ownership").when(is_in_use);
-    spec.spawn(&service.node, tasks, service, |service| Watcher { service, watches: BTreeMap::new() });
+    let parent = tasks.clone();
+    let new =
+        move |service| Watcher { service, read: None, due: BTreeMap::new(), fences: TaskSet::new(&parent) };
+    JobSpec::on_leader("backup register").when(is_in_use).spawn(&service.node, tasks, service, new);
 }
 
 struct Watcher {
     service: Arc<BackupService>,
-    /// By hub and location, including locations that a hub has left and hubs that were removed.
-    watches: BTreeMap<(HubId, String), Watch>,
-}
-
-struct Watch {
-    view: HubView,
-    /// Monotonic time of the next check; `None` once the hub's end in this location is recorded.
-    due: Option<Duration>,
-}
-
-impl Watcher {
-    fn follow(&mut self, hubs: &[HubView]) {
-        let (now, due) = (self.service.now(), Some(Duration::ZERO));
-        // A drill erases its location.
-        for view in hubs.iter().filter(|it| it.drill == 0) {
-            let taken = view.origin.as_ref().filter(|it| it.supersedes).map(|it| it.taken_url().to_owned());
-            for url in taken.into_iter().chain(view.backup.is_enabled().then(|| view.backup.url.clone())) {
-                self.watches.entry((view.id, url)).or_insert_with(|| Watch { view: view.clone(), due });
-            }
-        }
-        self.watches.retain(|(id, _), watch| {
-            let current = hubs.iter().find(|it| it.id == *id);
-            match current {
-                Some(view) if *view != watch.view => *watch = Watch { view: view.clone(), due },
-                None if watch.view.deleted.is_none() => (watch.view.deleted, watch.due) = (Some(now), due),
-                Some(_) | None => {}
-            }
-            current.is_some() || watch.due.is_some()
-        });
-    }
+    /// The catalog's state, and the backup generation before it was read. Every pending record raises that.
+    read: Option<(u64, Backups)>,
+    /// By hub name: the head that was checked last, and the monotonic time of the next check.
+    due: BTreeMap<String, (RegisterHead, Duration)>,
+    /// By hub name and store, so that a store which is gone delays nothing else.
+    fences: TaskSet<(String, String)>,
 }
 
 impl Job for Watcher {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let service = Arc::clone(&self.service);
-            self.follow(&service.node.catalog().cached().hubs);
-            let (now, mut checks) = (service.node.platform().clock.monotonic(), Vec::new());
-            for ((_, url), watch) in &mut self.watches {
-                if watch.due.is_some_and(|due| due <= now) {
-                    checks.push(check(&service, url, watch, now));
+            let (service, node) = (&self.service, &self.service.node);
+            let (layout, now) = (node.catalog().cached(), node.platform().clock.monotonic());
+            let generation = layout.cluster_settings.backup_generation;
+            let backups = match self.read.take().filter(|it| it.0 == generation) {
+                Some((_, backups)) => backups,
+                None => node.catalog().backups().await?,
+            };
+            self.fences.sync(
+                backups.fences.iter().map(|it| (it.hub.clone(), it.url.clone())),
+                |(hub, url), tasks| {
+                    let (hub, url) = (hub.clone(), url.clone());
+                    let spec = JobSpec::on_leader(format!("pending fence {hub}"));
+                    let new = move |service| Fence {
+                        service,
+                        hub: hub.clone(),
+                        url: url.clone(),
+                        has_warned: false,
+                    };
+                    spec.spawn(node, tasks, service, new);
+                },
+            );
+            let mut earlier = std::mem::take(&mut self.due);
+            // A drill erases its location.
+            for view in layout.hubs.iter().filter(|it| it.deleted.is_none() && it.drill == 0) {
+                let row = backups.registers.iter().find(|it| it.name == view.name);
+                if let Some(head) = RegisterHead::of(view, row) {
+                    let due = earlier.remove(&view.name).filter(|it| it.0 == head).map_or(now, |it| it.1);
+                    self.due.insert(view.name.clone(), (head, due));
                 }
             }
+            self.read = Some((generation, backups));
+            let due = self.due.iter_mut().filter(|(_, (_, due))| *due <= now);
+            let checks: Vec<_> = due.map(|(name, (_, due))| check(service, name, due, now)).collect();
             join_all(checks).await;
-            let next = self.watches.values().filter_map(|it| it.due).min();
+            let next = self.due.values().map(|it| it.1).min();
             Ok(next.map_or(Next::Idle, |due| Next::Poll(due.saturating_sub(now))))
         })
     }
 }
 
-async fn check(service: &BackupService, url: &str, watch: &mut Watch, now: Duration) {
-    let (view, interval) = (&watch.view, service.node.config().backup.interval);
-    let has_left = view.deleted.is_some() || view.backup.url != url;
-    watch.due = match service.stores.check_ownership(view, url).await {
-        Ok(Ownership::Recorded | Ownership::Superseded) if has_left => None,
-        Ok(_) => Some(now + interval * CHECK_INTERVALS),
-        // The archivers report a store that fails.
-        Err(why) => {
-            tracing::debug!(hub = view.name, %why, "the ownership check is postponed");
-            Some(now + interval * if has_left { CHECK_INTERVALS } else { 1 })
-        }
-    };
+async fn check(service: &BackupService, hub: &str, due: &mut Duration, now: Duration) {
+    let outcome = service.stores.check_register(hub).await;
+    // The archivers report a store that fails.
+    if let Err(why) = &outcome {
+        tracing::debug!(hub, %why, "the check of the register is postponed");
+    }
+    *due = now + service.node.config().backup.interval * if outcome.is_ok() { CHECK_INTERVALS } else { 1 };
+}
+
+/// Writes what one store lacks of one hub: its register's records, and then its link's.
+struct Fence {
+    service: Arc<BackupService>,
+    hub: String,
+    url: String,
+    has_warned: bool,
+}
+
+impl Job for Fence {
+    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
+        Box::pin(async move {
+            let (service, hub, url) = (&*self.service, &self.hub, &self.url);
+            let standing = service.stores.standing(hub).await?;
+            let fences = Vec::from_iter(standing.fences.iter().filter(|it| it.url == *url));
+            let write = async {
+                service.stores.write_pending(hub, url, &standing).await?;
+                for fence in fences.iter().filter(|it| it.register.is_none()) {
+                    Box::pin(service.write_link_fence(fence)).await?;
+                }
+                Ok::<_, procedures::OperationError>(())
+            };
+            // The store may never return, which must not keep the cluster unhealthy.
+            if let Err(why) = Box::pin(write).await
+                && !std::mem::replace(&mut self.has_warned, true)
+            {
+                let code = &codes::LINK_UNFENCED;
+                tracing::warn!(code = code.id, hub, url, %why, "{}", code.title);
+            }
+            let is_lost = fences.last().is_some_and(|it| service.now().since(it.since.into()) > LOST_AFTER);
+            let every = RETRY_EVERY.min(service.node.config().backup.interval);
+            Ok(Next::Pause(if is_lost { RETRY_LOST_EVERY } else { every }))
+        })
+    }
 }

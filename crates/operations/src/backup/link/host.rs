@@ -3,17 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::history::{Histories, LINK_CLAIMANT};
+use archive::history::{Histories, History, LINK_CLAIMANT};
 use archive::link::{
     Failure, Heartbeat, Host, HubState, Loss, Member, Record, StandbyCut, Transfer, frozen_by,
 };
 use archive::objects::{Claim, Descriptor};
 use archive::skews::Skew;
 use archive::{Archive, Error};
-use engine::catalog::backup::{CutPoint, LinkStep, Origin, Promotion};
+use engine::catalog::backup::{CutPoint, LinkRow, LinkStep, Origin, Promotion, REGISTER_SINCE, Takeover};
 use engine::catalog::{CreateHub, HubView};
 use engine::partition::feed::Lifecycle;
-use engine::partition::maintenance::{Barrier, FROZEN_RESTORED, Operation, forked_archive};
+use engine::partition::maintenance::{
+    Barrier, FROZEN_RESTORED, FROZEN_SUPERSEDED, Operation, forked_archive,
+};
 use engine::time::Timestamp;
 use node::{Hub, HubError};
 use partition::maintenance::MaintenanceStatus;
@@ -96,6 +98,18 @@ impl NodeHost<'_> {
         Box::pin(self.create_hub(source, transfer, cut, founders)).await
     }
 
+    /// The head that the promotion follows in the register. The owner may have started an archive after `followed`.
+    async fn predecessor(&self, followed: &str) -> Result<Option<Box<Takeover>>, OperationError> {
+        let (LinkRow { hub, url, .. }, catalog) = (&self.link.row, self.service.node.catalog());
+        let histories = self.service.stores.histories(url, hub).await?;
+        let Some(head) = histories.of_archive(followed).map(History::head) else { return Ok(None) };
+        if head.cause().is_end() {
+            return Err(OperationError::Superseded(hub.clone()));
+        }
+        let takeover = Takeover { url: url.clone(), archive: head.archive.clone(), ..Takeover::default() };
+        Ok(catalog.has_cluster_version(REGISTER_SINCE).await?.then(|| Box::new(takeover)))
+    }
+
     /// Creates the hub from the founders' tables.
     async fn create_hub(
         &self,
@@ -108,11 +122,19 @@ impl NodeHost<'_> {
         let fences = unfenced::inherited(&source, &self.link.cluster);
         let Descriptor { archive, hub, keep_days, .. } = source;
         let (lineage, attested) = (adopted.lineage, row.offline.is_some());
-        let origin =
-            Origin { lineage, url: row.url.clone(), archive, cut, attested, fences, ..Origin::default() };
+        let takeover = if attested { None } else { Box::pin(self.predecessor(&archive)).await? };
+        let origin = Origin {
+            lineage,
+            url: row.url.clone(),
+            archive,
+            cut,
+            attested,
+            fences,
+            takeover,
+            ..Origin::default()
+        };
         let hub = self.fit(hub).await?;
         let promotion = Promotion { hub, origin, adopted, founders, keep_days, lease_ms: record.lease_ms };
-        self.service.stores.forget_owner(&row.hub).await?;
         self.service.step_link(row, LinkStep::Promote(Box::new(promotion))).await?;
         let kind = if transfer.is_failover() { "failover" } else { "switchover" };
         self.service.node.metrics().links.count_transfer(&row.hub, kind);
@@ -166,8 +188,10 @@ impl Host for NodeHost<'_> {
             partitions = hub.maintenance_of_all().await.map_err(OperationError::from)?;
         }
         refuse_fork(&partitions)?;
-        let is_current =
-            partitions.iter().all(|it| it.state.is_archiving() && it.state.config.archive == archive);
+        // The standby must not follow a hub that has lost its register.
+        let is_owner = partitions.iter().flat_map(|it| &it.state.freezes).all(|it| it != FROZEN_SUPERSEDED);
+        let is_current = is_owner
+            && partitions.iter().all(|it| it.state.is_archiving() && it.state.config.archive == archive);
         let has_snapshots = partitions.iter().all(|it| it.state.progress.has_snapshot());
         let mut restorable = None;
         if is_current && has_snapshots && archive != self.link.record.archive {

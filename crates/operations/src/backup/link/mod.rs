@@ -134,13 +134,24 @@ pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: S
 impl BackupService {
     async fn link(&self, hub: &str) -> Result<Link, OperationError> {
         let backups = self.node.catalog().backups().await?;
+        let hubs = self.node.catalog().hubs().await?;
         let Some(row) = backups.links.iter().find(|row| row.hub == hub) else {
             let mut why = format!("task hub {hub:?} has no link in this cluster");
-            let pending = backups.fences.iter().filter(|it| it.hub == hub).map(unfenced::describe);
-            why.extend(pending.map(|it| format!("; {}: {}", it.code, it.detail)));
+            let pending = unfenced::warnings(backups.fences.iter().filter(|it| it.hub == hub), &hubs);
+            why.extend(pending.iter().map(|it| format!("; {}: {}", it.code, it.detail)));
             return Err(OperationError::Coded(&codes::LINK_NOT_FOUND, why));
         };
-        Link::new(row, &backups, &self.node.catalog().hubs().await?)
+        Link::new(row, &backups, &hubs)
+    }
+
+    /// Refuses to thaw a hub that its link is retiring.
+    pub(super) async fn check_not_stepping_down(&self, view: &HubView) -> Result<(), OperationError> {
+        let name = &view.name;
+        if view.backup.link.is_none() || !self.link(name).await?.is_superseded() {
+            return Ok(());
+        }
+        let why = format!("the standby has taken over task hub {name:?}; see `outlast link status {name}`");
+        Err(OperationError::Coded(&codes::HUB_SUPERSEDED, why))
     }
 
     fn link_store(&self, row: &LinkRow) -> Result<LinkStore, OperationError> {

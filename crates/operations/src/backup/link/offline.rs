@@ -72,7 +72,7 @@ impl BackupService {
             "Writes that reached the store but not this cluster are lost too.".to_owned(),
             "The hub has no backup until the store returns, or you enable one elsewhere.".to_owned(),
         ];
-        warnings.extend(unfenced::inherited(&descriptor, &link.cluster).iter().map(unfenced::announce));
+        warnings.extend(unfenced::announce(&unfenced::inherited(&descriptor, &link.cluster)));
         if seen.is_some() {
             warnings.push(format!("The store responds. `outlast link failover {hub}` may lose less."));
         }

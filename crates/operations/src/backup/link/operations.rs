@@ -453,7 +453,7 @@ impl BackupService {
             }
         }
         let (archive, descriptor) = bucket.open(&record.archive).await?;
-        warnings.extend(unfenced::inherited(&descriptor, &link.cluster).iter().map(unfenced::announce));
+        warnings.extend(unfenced::announce(&unfenced::inherited(&descriptor, &link.cluster)));
         if let Some(at) = fork::mixed_from(&archive).await? {
             warnings.push(format!(
                 "Two copies of the owner have written to the backup since {}, and this cluster may have a mix of both. \

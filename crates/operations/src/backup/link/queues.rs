@@ -107,7 +107,7 @@ impl BackupService {
     pub(super) async fn drain_queues(&self, hub: HubId, record: &Record) -> Result<bool, OperationError> {
         let mut first = String::new();
         for _ in 0..DRAIN_POLLS {
-            let QueuedWrites { requests, unchecked, .. } = self.queued_writes(hub, record.number).await?;
+            let QueuedWrites { requests, unchecked } = self.queued_writes(hub, record.number).await?;
             if !unchecked.is_empty() && !record.request.ignore_unreachable {
                 return Err(refused(format!(
                     "cannot check for queued writes on {}; bring those nodes back, or pass --ignore-unreachable",

@@ -188,11 +188,12 @@ impl BackupService {
     pub fn links_within(&self, wait: Duration) -> BoxFuture<'_, Result<LinkList, OperationError>> {
         Box::pin(async move {
             let backups = self.node.catalog().backups().await?;
-            let hubs = if backups.links.is_empty() { Vec::new() } else { self.node.catalog().hubs().await? };
+            let is_idle = backups.links.is_empty() && backups.fences.is_empty();
+            let hubs = if is_idle { Vec::new() } else { self.node.catalog().hubs().await? };
             let links: Vec<Link> =
                 backups.links.iter().map(|row| Link::new(row, &backups, &hubs)).collect::<Result<_, _>>()?;
             let described: Vec<_> = links.iter().map(|link| self.describe_within(link, wait)).collect();
-            let warnings = backups.fences.iter().map(unfenced::describe).collect();
+            let warnings = unfenced::warnings(&backups.fences, &hubs);
             Ok(LinkList { schema: SCHEMA, links: join_all(described).await, warnings })
         })
     }
@@ -305,7 +306,7 @@ impl BackupService {
                 .or(blocked_step_down(link))
                 .or(problem)
                 .or(silent.or(replaced).or(late).map(|cause| warning(&codes::LINK_DEGRADED, cause))),
-            warnings: link.fences.iter().map(unfenced::describe).collect(),
+            warnings: unfenced::warnings(&link.fences, link.view.as_slice()),
             aborted: Some(record.request.aborted.clone()).filter(|why| !why.is_empty()),
             receipts: record.transfers.iter().map(|transfer| summary(link, transfer)).collect(),
         }
@@ -334,7 +335,7 @@ impl BackupService {
                     loss.ok_or_else(|| archive::Error::Missing(format!("links/{hub}/losses/{id:020}")))?
                         .requests
                 }
-                None if link.fences.iter().any(|it| it.url == url) => {
+                None if link.fences.iter().any(|it| it.url == url && it.register.is_none()) => {
                     receipt.note = Some(format!("The loss is unknown without the old store. {retired}"));
                     Vec::new()
                 }

@@ -1,4 +1,4 @@
-//! Runs one controller for each link, and a job for each pending fence, while this node leads the catalog.
+//! Runs one controller for each link, while this node leads the catalog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,6 @@ use procedures::OperationError;
 use runtime::retry::RetryPolicy;
 use runtime::tasks::{Supervisor, TaskSet};
 
-use super::fences::FenceJob;
 use super::host::NodeHost;
 use super::monitor::Monitor;
 use super::stager::{Task, best_cut};
@@ -38,7 +37,6 @@ pub(super) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
     let new = move |service| Links {
         service,
         running: TaskSet::new(&parent),
-        fences: TaskSet::new(&parent),
         monitors: TaskSet::new(&parent),
         empty_at: None,
     };
@@ -49,7 +47,6 @@ struct Links {
     service: Arc<BackupService>,
     /// By hub, store and whether the link is offline, so that no round keeps waiting for a store that was given up.
     running: TaskSet<(String, String, bool)>,
-    fences: TaskSet<u64>,
     monitors: TaskSet<String>,
     /// The backup generation at which the catalog had no link. Entering a link raises it.
     empty_at: Option<u64>,
@@ -63,12 +60,8 @@ impl Job for Links {
             if self.empty_at == Some(generation) {
                 return Ok(Next::Idle);
             }
-            let Backups { links, fences, .. } = node.catalog().backups().await?;
-            self.empty_at = (links.is_empty() && fences.is_empty()).then_some(generation);
-            self.fences.sync(fences.iter().map(|it| it.id), |id, tasks| {
-                let context = (Arc::clone(&self.service), *id);
-                JobSpec::on_leader(format!("link fence {id}")).spawn(node, tasks, &context, FenceJob::new);
-            });
+            let Backups { links, .. } = node.catalog().backups().await?;
+            self.empty_at = links.is_empty().then_some(generation);
             let keys = links.iter().map(|row| (row.hub.clone(), row.url.clone(), row.offline.is_some()));
             self.running.sync(keys, |(hub, ..), tasks| {
                 let context = (Arc::clone(&self.service), hub.clone());

@@ -1,10 +1,12 @@
 //! Reports pending fences, passes them on to a hub's next owner, and dismisses those whose store is lost.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Warning;
+use archive::history::Cause;
 use archive::objects::Descriptor;
-use engine::catalog::backup::{Backups, LinkRow, LinkStep, PendingFence};
+use engine::catalog::backup::{Backups, PendingFence};
 use engine::catalog::{AdminOp, HubView};
 use node::catalog::access::audit_event;
 use procedures::OperationError;
@@ -17,28 +19,62 @@ use crate::backup::{BackupService, Location, ObjectStores};
 /// How long a store has to show that it is not lost.
 const STORE_WAIT: Duration = Duration::from_secs(5);
 
-pub(super) fn describe(PendingFence { hub, url, is_promotion, .. }: &PendingFence) -> Warning {
-    let detail = if *is_promotion {
-        format!("the old owner of task hub {hub:?} is not fenced until this cluster can write to {url}")
-    } else {
-        format!(
+/// Whether a fence concerns another writer. A record for the hub's own store only delays its backup.
+pub(in crate::backup) fn is_reported(fence: &PendingFence, hub: Option<&HubView>) -> bool {
+    fence.register.as_ref().is_none_or(|it| {
+        let is_elsewhere = hub.is_none_or(|hub| hub.backup.url != fence.url);
+        it.record.cause().is_takeover() || (is_elsewhere && it.record.cause() != Cause::Deleted)
+    })
+}
+
+/// One warning for each hub and store.
+pub(super) fn warnings<'a>(
+    fences: impl IntoIterator<Item = &'a PendingFence>,
+    hubs: &[HubView],
+) -> Vec<Warning> {
+    let mut reported = BTreeMap::new();
+    for fence in fences {
+        let hub = hubs.iter().find(|it| it.name == fence.hub && it.deleted.is_none());
+        if is_reported(fence, hub) {
+            let known = reported.entry((&fence.hub, &fence.url)).or_insert(fence);
+            *known = if fence.register.is_none() { fence } else { *known };
+        }
+    }
+    reported.into_values().map(describe).collect()
+}
+
+fn describe(PendingFence { hub, url, is_promotion, register, .. }: &PendingFence) -> Warning {
+    let detail = match register {
+        Some(pending) if !pending.record.cause().is_transfer() => format!(
+            "task hub {hub:?} has left {url}; until this cluster can write there, a takeover from there would give the \
+             hub two owners"
+        ),
+        None if !is_promotion => format!(
             "a link of task hub {hub:?} was deleted by force; until this cluster can write to {url}, a failover there \
              would give the hub two owners"
-        )
+        ),
+        Some(_) | None => {
+            format!("the old owner of task hub {hub:?} is not fenced until this cluster can write to {url}")
+        }
     };
     warning(&codes::LINK_UNFENCED, detail)
 }
 
-/// The fences that `cluster` takes on with a hub. It needs none against itself.
+/// The fences that `cluster` takes on with a hub. It needs no link's against itself.
 pub(in crate::backup) fn inherited(source: &Descriptor, cluster: &str) -> Vec<PendingFence> {
     let mut fences = source.fences.clone();
-    fences.retain(|it| decode_record(&it.record).is_ok_and(|it| it.standby.cluster != cluster));
+    fences.retain(|it| {
+        it.register.is_some() || decode_record(&it.record).is_ok_and(|it| it.standby.cluster != cluster)
+    });
     fences
 }
 
-/// The warning in the plan of a takeover that inherits a fence.
-pub(in crate::backup) fn announce(fence: &PendingFence) -> String {
-    format!("This cluster inherits a pending fence: {}.", describe(fence).detail)
+/// The warnings in the plan of a takeover or failover that inherits these fences.
+pub(in crate::backup) fn announce(fences: &[PendingFence]) -> Vec<String> {
+    warnings(fences, &[])
+        .iter()
+        .map(|it| format!("This cluster inherits a pending fence: {}.", it.detail))
+        .collect()
 }
 
 impl ObjectStores {
@@ -50,21 +86,13 @@ impl ObjectStores {
     ) -> Result<Vec<PendingFence>, OperationError> {
         let (url, mut fences) = (&view.backup.url, Vec::new());
         let bucket = self.bucket(url)?;
-        for fence in &backups.fences {
+        for fence in backups.fences.iter().filter(|it| it.hub == view.name) {
             // A store that has returned gets its fence at once, but a new one may have the lost one's URL.
-            if fence.hub == view.name
-                && (fence.url != *url
-                    || !bucket.archive_ids().await?.contains(&decode_record(&fence.record)?.archive))
+            if fence.url != *url
+                || (fence.register.is_none()
+                    && !bucket.archive_ids().await?.contains(&decode_record(&fence.record)?.archive))
             {
                 fences.push(fence.clone());
-            }
-        }
-        // A hub that has yielded keeps them, so that a restore of it yields too.
-        if fences.is_empty() && backups.superseded.iter().any(|it| it.hub == view.id.0 && it.url != *url) {
-            match bucket.open(&view.backup.archive).await {
-                Ok((_, known)) => return Ok(known.fences),
-                Err(why) if !why.is_damage() => return Err(why.into()),
-                Err(_) => {}
             }
         }
         Ok(fences)
@@ -93,7 +121,17 @@ impl BackupService {
                 "the link still waits for {url}; first move it with `outlast backup enable {hub} --to URL`"
             )));
         }
-        let archive = decode_record(&fence.record)?.archive;
+        if self.node.catalog().hubs().await?.iter().any(|it| it.name == hub && it.backup.url == url)
+            && fences.iter().any(|it| it.register.is_some())
+        {
+            return Err(refused(format!(
+                "the hub is still backed up to {url}; first move it with `outlast backup enable {hub} --to URL`"
+            )));
+        }
+        let archive = match &fence.register {
+            Some(pending) => pending.after.as_ref().map_or(&pending.record.archive, |it| &it.archive).clone(),
+            None => decode_record(&fence.record)?.archive,
+        };
         let read = async { self.stores.bucket(&url).ok()?.open(&archive).await.ok() };
         if !force && matches!(tokio::time::timeout(STORE_WAIT, Box::pin(read)).await, Ok(Some(_))) {
             return Err(refused(format!(
@@ -103,9 +141,8 @@ impl BackupService {
         }
         let event = audit_event(AdminOp::ForceDeleteLink, hub, &format!("{url}; forget store"));
         self.node.catalog().record_audit_event(by, event).await?;
-        let row = LinkRow { hub: hub.to_owned(), ..LinkRow::default() };
         for fence in fences {
-            self.step_link(&row, LinkStep::Settle(fence.id)).await?;
+            self.stores.settle_fence(hub, fence.id).await?;
         }
         Ok(())
     }

@@ -9,6 +9,8 @@ use procedures::OperationError;
 use super::scan::Found;
 use crate::backup::BackupService;
 
+/// Audit events per read.
+const PAGE: usize = 500;
 /// Room for the text around the list of positions.
 const FRAME_CHARS_MAX: usize = 150;
 
@@ -24,23 +26,27 @@ pub(super) fn audit_detail(archive: &str, found: &[Found]) -> String {
 }
 
 impl BackupService {
-    /// The time of the last replay into `hub`, or into any hub before `inherited`.
-    pub(super) async fn last_replay(
+    /// The time of the last operation of this kind on `hub`, or on any hub before `inherited`.
+    pub(super) async fn last_event(
         &self,
+        operation: AdminOp,
         hub: &str,
         inherited: Option<Timestamp>,
     ) -> Result<Option<Timestamp>, OperationError> {
-        let (verb, mut last) = (AdminOp::ReplayBackup.rules().verb, None);
-        let visit = |event: &AuditEventView| {
-            if event.verb == verb
+        let (verb, mut after, mut last) = (operation.rules().verb, 0, None);
+        let is_wanted = |event: &&AuditEventView| {
+            event.verb == verb
                 && (event.on == hub || inherited.is_some_and(|it| event.at < it))
                 && event.outcome == Outcome::Done
-            {
-                last = last.max(Some(event.at));
-            }
         };
-        self.stores.read_audit_log(0, visit).await?;
-        Ok(last)
+        loop {
+            let page = self.node.catalog().audit_events(after, PAGE).await?;
+            last = page.audit_events.iter().filter(is_wanted).map(|it| it.at).max().max(last);
+            match page.audit_events.last() {
+                Some(event) if event.number < page.last.number => after = event.number,
+                Some(_) | None => return Ok(last),
+            }
+        }
     }
 
     /// A warning if `hub` may take pending commands for retries of an earlier replay. Only later requests make it
@@ -51,7 +57,7 @@ impl BackupService {
         found: &[Found],
     ) -> Result<Option<String>, OperationError> {
         let Some(first) = found.iter().find(|it| it.is_pending()) else { return Ok(None) };
-        Ok(self.last_replay(hub, None).await?.filter(|at| first.at < *at).map(|at| {
+        Ok(self.last_event(AdminOp::ReplayBackup, hub, None).await?.filter(|at| first.at < *at).map(|at| {
             format!(
                 "if the replay at {} or an earlier one has sent these commands, the hub repeats its answers, and does \
                  not apply them again for ten minutes, or longer if their partition is idle",

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::history::{Cause, Histories, History, LocalCatalog, Record, incarnation};
+use archive::history::{Cause, Histories, History, Record, incarnation};
 use archive::stage::Meter;
 use archive::stage::salvage::is_continuation;
 use archive::{Archive, Error, Timeline};
-use engine::catalog::HubView;
 use engine::catalog::backup::{Origin, RestoreStage};
 use engine::catalog::recovery::RecoveryJob;
+use engine::catalog::{AdminOp, HubView};
 use engine::recovery::Loss;
 use engine::time::Timestamp;
 use futures_util::future::join_all;
@@ -19,6 +19,7 @@ use procedures::OperationError;
 use super::ancestry::{Ancestry, Bound, Span, founding_records};
 use super::moves::Moves;
 use super::recoveries::{Uncertain, add_missed_recoveries};
+use crate::backup::history::LocalCatalog;
 use crate::backup::{BackupService, LOCATION_WAIT};
 
 /// How long two stores have to show that their logs connect.
@@ -87,7 +88,7 @@ impl BackupService {
             let closed = || own_jobs.find_map(|it| histories.of_archive(&it.backup.archive));
             if let Some(history) = history.or_else(|| histories.of_archive(archive?)).or_else(closed) {
                 records = founding_records(&history.records);
-                moves = Box::pin(self.stores.join_moves(&url, history, &mut records)).await;
+                moves = Box::pin(self.stores.join_moves((&url, &histories), history, &mut records)).await;
             }
         }
         let is_unrecorded = records.iter().all(|it| it.archive != current);
@@ -276,7 +277,7 @@ impl HubLog<'_> {
         hub: &str,
     ) -> Result<Option<(&str, Timestamp)>, OperationError> {
         let Some(archive) = &self.disabled else { return Ok(None) };
-        Ok(self.service.stores.left_at(hub, self.location(archive)).await?.map(|at| (&**archive, at)))
+        Ok(self.service.last_event(AdminOp::DisableBackup, hub, None).await?.map(|at| (&**archive, at)))
     }
 
     pub(super) fn location(&self, archive: &str) -> &str {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use archive::history::{Cause, History, LocationSearch, Record};
+use archive::history::{Cause, Histories, History, MOVES_MAX, Record};
 use futures_util::future::join_all;
 
 use super::ancestry::founding_records;
@@ -31,9 +31,14 @@ impl Moves {
         })
     }
 
-    fn follow(&mut self, history: &History, search: &mut LocationSearch) {
+    /// Adds the locations that a history names to `urls`.
+    fn follow(&mut self, history: &History, urls: &mut Vec<String>) {
         for record in history.records.iter().filter(|it| !it.is_derived) {
-            record.former_locations.iter().chain([&record.moved_to]).for_each(|url| search.add(url));
+            for url in record.former_locations.iter().chain([&record.moved_to]) {
+                if !url.is_empty() && !urls.contains(url) && urls.len() < MOVES_MAX {
+                    urls.push(url.clone());
+                }
+            }
             if !record.moved_to.is_empty() {
                 self.departures.insert(record.archive.clone(), record.moved_to.clone());
             }
@@ -41,12 +46,12 @@ impl Moves {
     }
 
     /// Inserts the founding records at `url` by time, and keeps the order of each history.
-    fn merge(&mut self, records: &mut Vec<Record>, others: Vec<Record>, url: &str) {
+    fn merge(&mut self, records: &mut Vec<Record>, others: Vec<Record>, url: Option<&String>) {
         let mut at = 0;
         for other in others {
             if records.iter().all(|it| it.archive != other.archive) {
                 at += records[at..].iter().take_while(|it| it.time() <= other.time()).count();
-                self.locations.insert(other.archive.clone(), url.to_owned());
+                self.locations.extend(url.map(|it| (other.archive.clone(), it.clone())));
                 records.insert(at, other);
                 at += 1;
             }
@@ -61,7 +66,10 @@ impl Moves {
             let record = &mut later[0];
             let is_same_hub =
                 |it: &&mut Record| it.incarnation == record.incarnation && it.cause() != Cause::Abandoned;
+            // A hub that has taken its register back lacks what the other owner wrote.
+            let is_taken_back = record.cause().is_takeover() && record.cut.is_empty();
             if let Some(left) = earlier.iter_mut().rfind(is_same_hub)
+                && !is_taken_back
                 && !record.is_derived
                 && !matches!(record.cause(), Cause::Forked | Cause::Abandoned)
                 && left.lineage == record.lineage
@@ -84,13 +92,25 @@ impl Moves {
 
 impl ObjectStores {
     /// Adds to the founding `records` of a history at `url` those of its hubs' other locations, which may be gone.
-    pub(super) async fn join_moves(&self, url: &str, history: &History, records: &mut Vec<Record>) -> Moves {
-        let (mut moves, mut search) = (Moves::default(), LocationSearch::new(url));
-        moves.follow(history, &mut search);
-        // A history may be related only through one that is read later.
-        let mut unjoined = Vec::<(Vec<Record>, History, String)>::new();
+    pub(super) async fn join_moves(
+        &self,
+        (start, histories): (&str, &Histories),
+        history: &History,
+        records: &mut Vec<Record>,
+    ) -> Moves {
+        let (mut moves, mut named, mut visited) = (Moves::default(), vec![start.to_owned()], 1);
+        moves.follow(history, &mut named);
+        // A history may be related only through one that is read later. A hub that returns to a store starts another.
+        let others = histories.all.iter().filter(|it| it.id != history.id);
+        let mut unjoined =
+            Vec::from_iter(others.map(|it| (founding_records(&it.records), it.clone(), start.to_owned())));
         loop {
-            let urls = Vec::from_iter(std::iter::from_fn(|| search.next_url()));
+            while let Some(at) = unjoined.iter().position(|it| shares_a_hub(&it.0, records)) {
+                let (founding, other, url) = unjoined.remove(at);
+                moves.follow(&other, &mut named);
+                moves.merge(records, founding, (url != start).then_some(&url));
+            }
+            let urls = named[std::mem::replace(&mut visited, named.len())..].to_vec();
             if urls.is_empty() {
                 moves.connect(records);
                 return moves;
@@ -105,11 +125,6 @@ impl ObjectStores {
                     ),
                     Err(why) => drop(moves.unread.insert(url.clone(), why)),
                 }
-            }
-            while let Some(at) = unjoined.iter().position(|it| shares_a_hub(&it.0, records)) {
-                let (founding, other, url) = unjoined.remove(at);
-                moves.follow(&other, &mut search);
-                moves.merge(records, founding, &url);
             }
         }
     }

@@ -38,6 +38,9 @@ pub(super) fn add_missed_recoveries(
         Vec::from_iter(jobs.iter().filter(|it| it.hub == hub && it.backup.is_enabled()).filter(is_lossy));
     for (number, job) in jobs.iter().enumerate() {
         let closed = &job.backup.archive;
+        if records.iter().any(|it| it.parent == *closed && !it.recovered.is_empty()) {
+            continue;
+        }
         let follows = |it: &Record| {
             it.incarnation == incarnation
                 && !it.is_derived

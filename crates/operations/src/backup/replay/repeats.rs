@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::{ReplayOutcome, ReplayRequest};
 use archive::show_time;
 use archive::stage::salvage::Outcome;
-use engine::catalog::HubView;
+use engine::catalog::{AdminOp, HubView};
 use engine::limits::REQUEST_WINDOW_SECONDS;
 use engine::time::Timestamp;
 use procedures::OperationError;
@@ -91,8 +91,10 @@ impl BackupService {
             (Ok(Some(at)), None) => (format!("the hub's backup began at {}", show_time(at)), Some(at)),
             (Ok(None), None) => return Ok(()),
         };
-        let (replayed, remembered) =
-            (self.last_replay(&target.name, inherited).await?, self.keys_remembered_since());
+        let (replayed, remembered) = (
+            self.last_event(AdminOp::ReplayBackup, &target.name, inherited).await?,
+            self.keys_remembered_since(),
+        );
         for command in pending(found).into_iter().filter(|it| shown_from.is_none_or(|from| it.at < from)) {
             if let Some(at) = replayed.filter(|at| command.at < *at) {
                 command.refuse(&format!("the replay at {} may have applied it, and {why}", show_time(at)));

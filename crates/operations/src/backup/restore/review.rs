@@ -121,7 +121,7 @@ impl BackupService {
     async fn common_points(&self, hubs: &[(Selector, Target)]) -> Result<Vec<RestorePoint>, OperationError> {
         let (mut points, mut selectors) = (Vec::new(), Vec::new());
         for (selector, _) in hubs {
-            selectors.push(Box::pin(self.follow_moves(selector)).await?);
+            selectors.push(Box::pin(self.stores.follow_moves(selector)).await?);
         }
         // An upload can heal an archive with a new snapshot. The second one takes the other hubs past its time.
         if self.flush_all(&selectors).await && selectors.len() > 1 {

@@ -308,10 +308,9 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     run(north, "recovery decide orders keep --yes");
     north.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
     let next = run(north, "recovery decide orders keep --yes")["next"].to_string();
-    assert!(next.contains("still frozen: another cluster owns"), "{next}");
-    // The new owner may have ended the survivor's history before the survivor read the new location.
-    let advice = refused(north, "hub thaw orders --yes", "outlast backup list orders --from");
-    assert!(advice.contains(&new) || advice.contains(&old), "{advice}");
+    assert!(next.contains("still frozen: the history of task hub"), "{next}");
+    let advice = refused(north, "hub thaw orders --yes --force --accept-single-copy", "OL-6016");
+    assert!(advice.contains("outlast hub restore orders --replace"), "{advice}");
     refused(north, "--hub orders instance start unhandled", "OL-6");
     // After the first move, the history is resumed and must end again. The new owner may end it between two steps too.
     north.poll_json(&words("backup list orders"), |it| {

@@ -38,8 +38,8 @@ super::codes! { BACKUP_CODES
     }
     Error BACKUP_FORKED "OL-6008" "two clusters wrote to one archive" {
         "The backup holds log entries that this cluster did not commit. It runs on an old disk, or a copy of its data directory was started elsewhere."
-        "Only one copy continues. The other freezes the hub and uploads its data to a new archive. If the hub is not frozen, release 0.1.0 found the fork, and new writes are not backed up."
-        "Stop one copy. If the remaining one is frozen, `outlast backup status HUB` prints the commands that take the hub over. If it runs without a backup, use `outlast backup disable HUB --allow-incomplete-backup` and `outlast backup enable HUB --to URL`."
+        "The copy that notices freezes the hub, and uploads its data to a new archive. If the hub is not frozen, release 0.1.0 found the fork, and new writes are not backed up."
+        "Stop one copy. If the remaining one is frozen, run `outlast hub thaw HUB` there; `outlast backup status HUB` prints the alternatives. If it runs without a backup, use `outlast backup disable HUB --allow-incomplete-backup` and `outlast backup enable HUB --to URL`."
     }
     Error NO_RESTORE_POINT "OL-6009" "no restore point at that time" {
         "The time is outside the retained range or in a gap, or no backup of the hub was found."
@@ -77,9 +77,9 @@ super::codes! { BACKUP_CODES
         "Find out what changed the store, such as a lifecycle rule, then run `outlast backup verify HUB`."
     }
     Error HUB_SUPERSEDED "OL-6016" "another cluster has taken over the task hub" {
-        "The hub's history in the backup store names a later owner: another cluster has taken it over, or this cluster runs on an old copy of its data."
-        "The hub is frozen here permanently. Writes that it accepted after the restore point exist only here and in its archive."
-        "Send clients and workers to the owner; `outlast backup status HUB` prints the command that shows it. If that cluster is gone, take the hub back with `outlast hub restore HUB --replace`."
+        "The hub's history in the backup store names another owner: another cluster has taken it over, or this cluster runs on an old copy of its data or was recovered from one."
+        "The hub is frozen here. Writes that it accepted meanwhile exist only here and in its archive."
+        "Send clients and workers to the owner. If that is gone, take the hub back with its data by `outlast hub restore HUB --replace`. To keep the data here instead, run `outlast hub thaw HUB`, which says if that needs a restore first."
     }
     Error BACKUP_TASK_NOT_FOUND "OL-6017" "backup task not found" {
         "The task or restore plan has expired, its node has restarted, or it belongs to another node or caller."

@@ -41,10 +41,10 @@ super::codes! { LINK_CODES
         "A load balancer sends the hub's clients elsewhere. This is normal on a standby."
         "If no cluster passes the probe, run `outlast link status` and `outlast backup status`."
     }
-    Warning LINK_UNFENCED "OL-6038" "the other cluster of a link is not fenced" {
-        "This cluster or an earlier owner has taken the hub over, or has left its link, without the backup store."
-        "Nothing stops the other cluster from serving the hub too. This cluster writes the fence when the store returns."
-        "Keep an old owner stopped, and do not fail over to a former standby. Give this cluster access to the store. If that is permanently lost, move the backup with `outlast backup enable HUB --to NEW`, and run `outlast link delete HUB --forget-store OLD`."
+    Warning LINK_UNFENCED "OL-6038" "a backup store lacks a change of ownership" {
+        "This cluster or an earlier owner has taken the hub over, moved its backup or left its link without that store."
+        "Nothing stops another cluster from serving the hub through that store. This cluster writes the pending fence when the store returns."
+        "Keep an old owner stopped, and do not restore or fail over from that store. Give this cluster access to it. If it is permanently lost, move the backup with `outlast backup enable HUB --to NEW`, and run `outlast link delete HUB --forget-store OLD`."
     }
     Error LINK_REPLACED "OL-6039" "another standby has replaced this former owner" {
         "The hub was failed over without the store, and its link has a new standby."
@@ -68,7 +68,7 @@ super::codes! { LINK_CODES
     }
     Error SOURCE_MAY_RUN "OL-6050" "the source of a takeover may still be running" {
         "The cluster that owns the hub has uploaded since the restore, or the store cannot show that it has stopped."
-        "The restored hub stays frozen, and the source is not affected."
+        "The hub stays frozen. The source is not affected, unless `--force` has recorded the takeover."
         "To test a backup, restore with `--rehearsal`. To take over, stop the source and fetch its last writes with `outlast hub restore HUB --replace`, or give them up with `outlast hub thaw HUB --force`."
     }
     Error ARCHIVE_IN_USE "OL-6051" "archive cannot be deleted" {
@@ -77,9 +77,9 @@ super::codes! { LINK_CODES
         "`outlast backup expire HUB --dry-run` shows why each archive is kept."
     }
     Warning HUB_NAME_REUSED "OL-6052" "two clusters have a task hub of this name" {
-        "Another cluster took the hub over, and a new hub was then created here under its name, perhaps by a client that still connects here. Or release 0.1.0 let two clusters continue one hub."
+        "Only nodes of cluster version 6 report this. Another cluster took the hub over, and a new hub was then created here under its name."
         "They are separate hubs. Both accept writes, and neither sees the other's instances."
-        "Send all clients and workers to one of them, and delete the other. The message has the command that restores the other's data here."
+        "Send all clients and workers to one of them, and delete the other."
     }
     Error RESTORE_PLAN_OUTDATED "OL-6240" "restore needs a new preview" {
         "The task hub changed while a restore that replaces it waited for approval or confirmation, so the restore may lose more than its preview shows."

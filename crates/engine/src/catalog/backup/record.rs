@@ -1,12 +1,18 @@
-//! The stored form of a history record. Field numbers are never reused.
+//! The stored form of a record in a hub's register. Field numbers are never reused; 15 is retired.
 
 use std::collections::BTreeMap;
 
-use engine::catalog::backup::CutPoint;
-use engine::catalog::recovery::{PartitionRecovery, RecoveryJob};
-use engine::partition::command::Moment;
-use engine::recovery::Position;
-use engine::time::Timestamp;
+use super::CutPoint;
+use crate::catalog::HubView;
+use crate::catalog::recovery::{PartitionRecovery, RecoveryJob};
+use crate::partition::command::Moment;
+use crate::recovery::Position;
+use crate::time::Timestamp;
+
+/// Identifies a hub among all that have had its name, in any cluster: the hash of its random token key.
+pub fn incarnation(hub: &HubView) -> String {
+    blake3::hash(&hub.key).to_string()
+}
 
 /// Why a record was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
@@ -18,7 +24,7 @@ pub enum Cause {
     Restored = 1,
     /// The owner recovered partitions from quorum loss.
     Recovered = 2,
-    /// Another cluster restored the hub and thawed it.
+    /// An operator thawed a hub that was not the owner.
     TakenOver = 3,
     /// The same, as part of a cluster restore.
     ClusterRestored = 4,
@@ -30,11 +36,11 @@ pub enum Cause {
     Deleted = 7,
     /// Backup was disabled or moved. The hub may still run; see [`Record::moved_to`].
     Detached = 8,
-    /// The archive's hub gave way to a copy of its cluster, or started without the store while another record won.
+    /// The archive's hub had lost the register.
     Abandoned = 9,
     /// The archive was given up.
     Expired = 10,
-    /// A copy of the cluster wrote to the previous archive, and has given way.
+    /// A copy of the cluster wrote to the previous archive, and has given way. Only cluster version 6 writes it.
     Forked = 11,
 }
 
@@ -72,8 +78,33 @@ impl Cause {
         self.is_takeover() || self == Self::Promoted
     }
 
-    pub(super) fn names_owner(self) -> bool {
+    /// Whether the record can be the head.
+    pub fn names_owner(self) -> bool {
         !matches!(self, Self::Abandoned | Self::Expired)
+    }
+}
+
+/// What a record requires of the head that it follows.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Token {
+    /// The owner's archive. Its id is random, and changes with every lineage, move and takeover.
+    #[prost(string, tag = "1")]
+    pub archive: String,
+    /// Why the owner has left that archive, if it has.
+    #[prost(enumeration = "Cause", optional, tag = "2")]
+    pub end: Option<i32>,
+    /// [`Record::moved_to`].
+    #[prost(string, tag = "3")]
+    pub moved_to: String,
+    /// Whether a takeover has claimed the archive and has no record yet, or the archive has expired under its writer.
+    #[prost(bool, tag = "4")]
+    pub is_revoked: bool,
+}
+
+impl Token {
+    /// The token of a hub that writes this archive.
+    pub fn writing(archive: &str) -> Self {
+        Self { archive: archive.to_owned(), ..Self::default() }
     }
 }
 
@@ -86,7 +117,7 @@ pub struct Record {
     /// Also determines whether the record names the owner.
     #[prost(enumeration = "Cause", tag = "2")]
     pub cause: i32,
-    /// When it was written, by the writer's clock.
+    /// The catalog time of the operation.
     #[prost(message, required, tag = "3")]
     pub at: Moment,
     /// The archive that starts or ends.
@@ -98,10 +129,10 @@ pub struct Record {
     /// The hub's id in that cluster.
     #[prost(uint32, tag = "6")]
     pub hub_id: u32,
-    /// See [`incarnation`](super::incarnation).
+    /// See [`incarnation`].
     #[prost(string, tag = "7")]
     pub incarnation: String,
-    /// The generation of the hub's backup configuration. A catalog with a lower one is stale.
+    /// The generation of the hub's backup configuration.
     #[prost(uint64, tag = "8")]
     pub generation: u64,
     /// The highest lineage of any partition.
@@ -122,14 +153,10 @@ pub struct Record {
     /// Inferred from a descriptor, so the hub's id, incarnation, generation and parent are unknown.
     #[prost(bool, tag = "14")]
     pub is_derived: bool,
-    /// Of a copy that gave way in a fork: what it has uploaded to `parent`, by partition.
-    #[prost(message, repeated, tag = "15")]
-    pub positions: Vec<crate::fork::Position>,
     /// Of a departure: the location in which the hub continues. Empty if its backup is disabled.
     #[prost(string, tag = "16")]
     pub moved_to: String,
-    /// The locations that the hub had left. Their stores may have missed its departure. A derived record lists all
-    /// other locations of its cluster instead, because the hub may have moved from or to any of them.
+    /// The locations that the hub had left, which hold its earlier archives.
     #[prost(string, repeated, tag = "17")]
     pub former_locations: Vec<String>,
     /// After a recovery: the last entry that each recovered partition kept. `parent` may show that it was committed.
@@ -139,9 +166,34 @@ pub struct Record {
     /// of which another copy may have the first ones too.
     #[prost(uint64, repeated, tag = "19")]
     pub last_commands: Vec<u64>,
+    /// Of a departure: an archive of the register in `moved_to`. From cluster version 7 on.
+    #[prost(string, tag = "20")]
+    pub next_archive: String,
 }
 
 impl Record {
+    /// A record of a hub's current archive. `cluster` is its backup id.
+    pub fn of(hub: &HubView, cluster: &str, cause: Cause, at: Timestamp) -> Self {
+        Self {
+            cause: cause.into(),
+            at: at.into(),
+            archive: hub.backup.archive.clone(),
+            cluster: cluster.to_owned(),
+            hub_id: hub.id.0,
+            incarnation: incarnation(hub),
+            generation: hub.backup.generation,
+            lineage: hub.lineage().0,
+            former_locations: hub.former_locations.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// The token that it has as the head.
+    pub fn token(&self) -> Token {
+        let end = self.cause().is_end().then_some(self.cause);
+        Token { end, moved_to: self.moved_to.clone(), ..Token::writing(&self.archive) }
+    }
+
     /// [`Self::at`].
     pub fn time(&self) -> Timestamp {
         self.at.into()
@@ -154,16 +206,5 @@ impl Record {
             self.recovered.insert(*partition, selected.commit);
             self.tails.insert(*partition, selected.last);
         }
-    }
-
-    /// A later event of the same archive.
-    pub fn followed_by(&self, cause: Cause, at: Timestamp) -> Self {
-        let former_locations = if self.is_derived { Vec::new() } else { self.former_locations.clone() };
-        Self { cause: cause.into(), at: at.into(), moved_to: String::new(), former_locations, ..self.clone() }
-    }
-
-    /// The departure of the archive's hub to the location `to`.
-    pub fn detached(&self, to: &str, at: Timestamp) -> Self {
-        Self { moved_to: to.to_owned(), ..self.followed_by(Cause::Detached, at) }
     }
 }
