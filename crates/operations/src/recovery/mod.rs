@@ -6,6 +6,7 @@
 //! The job's state machine is `engine::catalog::recovery`.
 
 mod automatic;
+mod dead_nodes;
 mod decision;
 mod effects;
 mod handler;
@@ -16,10 +17,10 @@ mod plan;
 mod policy;
 mod receipt;
 mod relations;
-mod runner;
 mod sealed_logs;
 mod volatile;
 
+pub use dead_nodes::spawn;
 pub use decision::decide;
 pub(crate) use missed::Recovered;
 pub use missed::missed;
@@ -28,4 +29,3 @@ pub use plan::{Plan, plan, start};
 pub use policy::{describe_policy, plan_policies, set_policy};
 pub use receipt::receipt;
 pub use relations::broken_relations;
-pub use runner::spawn;
