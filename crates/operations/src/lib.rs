@@ -5,6 +5,7 @@
 pub mod admin;
 pub mod backup;
 pub mod faults;
+pub mod founding;
 pub mod hosting;
 #[cfg(test)]
 mod layering_tests;

@@ -312,6 +312,7 @@ fn spawn_background(
     operations::unattended::spawn(stores, until_drain);
     operations::faults::spawn(stores, grpc_urls(addresses), until_drain);
     operations::recovery::spawn(stores, until_drain);
+    operations::founding::spawn(backup, tasks, until_drain);
     operations::upgrade::spawn(node, until_drain);
     operations::backup::shutdown::spawn(node, until_drain);
     let listens = addresses.grpc.iter().min_by_key(|it| it.ip().is_loopback()).map(ToString::to_string);

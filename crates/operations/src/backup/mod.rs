@@ -86,6 +86,8 @@ pub struct BackupService {
     snapshots: Semaphore,
     /// The ids of the replaced hubs that this node has closed on all nodes.
     replaced: Mutex<BTreeSet<u32>>,
+    /// The ids of the restores that this node can stage. The first has the turn, and the others follow oldest first.
+    restore_queue: watch::Sender<Vec<u32>>,
     tasks: Tasks,
     links: link::LinkRuntime,
     /// Changes when a verification on this node has ended.
@@ -103,6 +105,7 @@ impl BackupService {
             node,
             stores,
             replaced: Mutex::default(),
+            restore_queue: watch::Sender::default(),
             tasks: Tasks::default(),
             links: link::LinkRuntime::default(),
             snapshots: Semaphore::new(TRANSFERS_MAX),
@@ -176,7 +179,7 @@ pub fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, listens: String) 
     verifier::spawn(service, tasks);
     repair::spawn(service, tasks);
     key_check::spawn(service, tasks);
-    restore::spawn(service, tasks);
+    tasks.spawn("replaced hubs", service, |service, _| async move { service.serve_replacements().await });
     link::spawn(service, tasks, listens);
     tasks.spawn("shutdown of backup", service, |service, _| async move {
         let _shutdown = Shutdown(service);

@@ -1,6 +1,6 @@
 //! Recovery of partitions that have permanently lost their quorum, while the catalog has one.
 //!
-//! `plan` forecasts a recovery and records it in the catalog. `runner` executes this node's share of every job, through
+//! `plan` forecasts a recovery and records it in the catalog. [`crate::founding`] runs every job, through
 //! `host` and `sealed_logs`. `receipt` describes jobs, and `parked` resolves the messages that they leave in doubt.
 //! `decision`, `relations` and `effects` deal with data loss. `automatic` applies a hub's `policy` and asks its `handler`.
 //! The job's state machine is `engine::catalog::recovery`.
@@ -20,7 +20,13 @@ mod relations;
 mod sealed_logs;
 mod volatile;
 
-pub use dead_nodes::spawn;
+use std::sync::Arc;
+
+use runtime::tasks::Supervisor;
+
+use crate::backup::ObjectStores;
+
+pub(crate) use dead_nodes::remove_dead_nodes;
 pub use decision::decide;
 pub(crate) use missed::Recovered;
 pub use missed::missed;
@@ -29,3 +35,9 @@ pub use plan::{Plan, plan, start};
 pub use policy::{describe_policy, plan_policies, set_policy};
 pub use receipt::receipt;
 pub use relations::broken_relations;
+
+/// Starts the recovery policies, and serves this node's sealed logs to founders.
+pub fn spawn(stores: &Arc<ObjectStores>, tasks: &Supervisor) {
+    tasks.spawn("sealed log server", stores.node(), |node, _| async move { sealed_logs::serve(&node).await });
+    automatic::spawn(stores, tasks);
+}

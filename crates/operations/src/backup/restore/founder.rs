@@ -1,151 +1,134 @@
-//! Runs [`procedures::restore`] for the catalog's restores, and replaces founders that are lost.
+//! Stages the restores of which this node is the founder, and replaces founders that are lost.
 //!
 //! A node stages one restore at a time. One that waits for its store gives its turn to the next.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::backup::{RestoreJob, RestoreStage, RestoreStep};
 use engine::id::NodeId;
-use futures_util::future::BoxFuture;
-use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::{Host as _, OperationError, Progress, restore};
 use runtime::observe::codes;
-use runtime::observe::metrics::BackupReporter;
-use runtime::retry::RetryPolicy;
-use runtime::tasks::{Supervisor, propagate_panic};
-use tokio::task::JoinSet;
+use tokio::sync::watch;
 
 use super::Pause;
-use crate::backup::{BackupService, JobHost, is_in_use};
+use crate::backup::{BackupService, JobHost};
 
 /// A job moves to another node when its founder has been unresponsive for this many failure timeouts.
 const FOUNDER_TIMEOUTS: u32 = 3;
-/// How often the founder of a running restore is checked.
-const POLL_EVERY: Duration = Duration::from_secs(2);
-/// How often the founder looks at its own restores.
+/// How often the founder checks whether an attempt waits for its store.
 const STAGING_POLL: Duration = Duration::from_millis(200);
 
-pub(in crate::backup) fn spawn(service: &Arc<BackupService>, tasks: &Supervisor) {
-    tasks.spawn("replaced hubs", service, |service, _| async move { service.serve_replacements().await });
-    let retry = RetryPolicy::new(Duration::from_secs(2), Duration::from_secs(4));
-    let spec = JobSpec::on_every_node("restore runner").when(is_in_use).retry(retry);
-    spec.spawn(&service.node, tasks, service, |service| Restores {
-        service,
-        stagings: BTreeMap::new(),
-        ended: BTreeSet::new(),
-    });
+/// A restore's place in its founder's queue. Dropping it leaves the queue.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    queue: watch::Sender<Vec<u32>>,
+    id: u32,
 }
 
-struct Restores {
-    service: Arc<BackupService>,
-    /// The attempts that run on this node, by restore id.
-    stagings: BTreeMap<u32, Staging>,
-    /// The restores that need no further round on this node.
-    ended: BTreeSet<u32>,
-}
-
-/// Dropping it cancels the attempt and withdraws its finding.
-struct Staging {
-    task: JoinSet<Result<Progress, OperationError>>,
-    pause: Arc<Pause>,
-    finding: Option<BackupReporter>,
-}
-
-impl Job for Restores {
-    fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
-        Box::pin(async move {
-            // The jobs must be read after their previous attempts have ended.
-            self.collect_attempts()?;
-            let (host, mut jobs) =
-                (JobHost::new(&self.service.stores), self.service.node.catalog().backups().await?.restores);
-            jobs.retain(|job| !self.ended.contains(&job.id));
-            let (mut next, mut outcome) = (Next::Idle, Ok(()));
-            for job in &jobs {
-                if job.node == host.id().0 && job.stage() == RestoreStage::Staging {
-                    outcome = outcome.and(self.stage(job).await);
-                    continue;
-                }
-                // An attempt that was cancelled or reassigned ends at its next progress report.
-                if self.stagings.contains_key(&job.id) {
-                    continue;
-                }
-                match restore::round(&host, job).await {
-                    Ok(Progress::Advanced) => {
-                        host.node.refresh_hubs();
-                        return Ok(Next::Pause(Duration::ZERO));
-                    }
-                    Ok(Progress::Waiting) => {
-                        next = Next::Poll(POLL_EVERY);
-                        outcome = outcome.and(self.service.replace_lost_founder(job).await);
-                    }
-                    Ok(Progress::Ended) => {
-                        self.ended.insert(job.id);
-                    }
-                    Err(error) => outcome = outcome.and(Err(error)),
-                }
-            }
-            outcome?;
-            Ok(if self.stagings.is_empty() { next } else { Next::Poll(STAGING_POLL) })
-        })
+impl Turn {
+    /// A place outside the queue.
+    pub(crate) fn new(service: &BackupService, id: u32) -> Self {
+        Self { queue: service.restore_queue.clone(), id }
     }
-}
 
-impl Restores {
-    fn collect_attempts(&mut self) -> Result<(), OperationError> {
-        let mut failure = None;
-        self.stagings.retain(|_, staging| {
-            if let Some(Err(error)) = staging.task.try_join_next().and_then(propagate_panic) {
-                failure = Some(error);
+    fn is_granted(&self) -> bool {
+        self.queue.borrow().first() == Some(&self.id)
+    }
+
+    fn request(&self) {
+        self.queue.send_modify(|queue| {
+            if !queue.contains(&self.id) {
+                queue.push(self.id);
+                queue[1..].sort_unstable();
             }
-            !staging.task.is_empty()
         });
-        failure.map_or(Ok(()), Err)
     }
 
-    fn start_attempt(&mut self, job: RestoreJob) {
-        let (id, pause, mut task) = (job.id, Pause::new(), JoinSet::new());
-        let host = JobHost { pause: Some(Arc::clone(&pause)), ..JobHost::new(&self.service.stores) };
-        task.spawn(async move {
-            let outcome = restore::round(&host, &job).await;
-            host.node.refresh_hubs();
-            outcome
-        });
-        self.stagings.insert(id, Staging { task, pause, finding: None });
+    fn release(&self) {
+        self.queue.send_modify(|queue| queue.retain(|id| *id != self.id));
     }
 
-    /// Starts, pauses or resumes a restore of which this node is the founder.
-    async fn stage(&mut self, job: &RestoreJob) -> Result<(), OperationError> {
-        let is_free = self.stagings.iter().all(|(id, it)| *id == job.id || !*it.pause.has_turn.borrow());
-        let Some(staging) = self.stagings.get_mut(&job.id) else {
-            if is_free {
-                self.start_attempt(job.clone());
-            }
-            return Ok(());
-        };
-        let (node, code) = (&self.service.node, &codes::RESTORE_STALLED);
-        let cause = staging.pause.cause().map(|why| format!("restore {} is paused: {why}", job.id));
-        staging.pause.has_turn.send_replace(is_free && cause.is_none());
-        if let Some(cause) = &cause {
-            let finding =
-                staging.finding.get_or_insert_with(|| node.metrics().backups.reporter(&job.hub.name));
-            if finding.report(None, Some((code, cause.clone()))) {
-                tracing::warn!(code = code.id, hub = job.hub.name, %cause, "{}", code.title);
-            }
-        } else {
-            staging.finding = None;
-        }
-        let recorded = cause.map(|it| OperationError::Coded(code, it).record()).unwrap_or_default();
-        let (has_changed, update) = (recorded != job.error, job.update(RestoreStep::Pause(recorded)));
-        if has_changed && node.catalog().has_cluster_version(update.since()).await? {
-            node.catalog().commit_step(update.into(), None).await?;
-        }
-        Ok(())
+    /// Returns when the turn is granted, or after `limit`.
+    pub(crate) async fn wait(&self, limit: Duration) {
+        let mut queue = self.queue.subscribe();
+        let granted = async { queue.wait_for(|it| it.first() == Some(&self.id)).await.is_ok() };
+        let _is_granted = tokio::time::timeout(limit, granted).await;
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.release();
     }
 }
 
 impl BackupService {
+    /// Takes this node's next step of a restore. An attempt that is cancelled or reassigned ends at its next report.
+    pub(crate) async fn advance_restore(
+        &self,
+        job: &RestoreJob,
+        turn: &Turn,
+    ) -> Result<Progress, OperationError> {
+        let mut host = JobHost::new(&self.stores);
+        if job.node != host.id().0 || job.stage() != RestoreStage::Staging {
+            turn.release();
+            let progress = Box::pin(restore::round(&host, job)).await?;
+            if progress == Progress::Waiting {
+                Box::pin(self.replace_lost_founder(job)).await?;
+            }
+            return Ok(progress);
+        }
+        if !turn.is_granted() {
+            turn.request();
+            return Ok(Progress::Waiting);
+        }
+        let pause = Pause::new();
+        host.pause = Some(Arc::clone(&pause));
+        let outcome = tokio::select! {
+            biased;
+            outcome = Box::pin(restore::round(&host, job)) => outcome,
+            never = Box::pin(self.track_pauses(job, &pause, turn)) => match never {},
+        };
+        turn.release();
+        // A commit whose reply was lost may have created the hub.
+        outcome.inspect_err(|_| self.node.refresh_hubs())
+    }
+
+    /// While the attempt waits for its store, gives up its turn and reports the cause.
+    async fn track_pauses(&self, job: &RestoreJob, pause: &Pause, turn: &Turn) -> Infallible {
+        let (catalog, code) = (self.node.catalog(), &codes::RESTORE_STALLED);
+        // The attempt begins by raising its number.
+        let job = RestoreJob { attempt: job.attempt + 1, ..job.clone() };
+        // `recorded` is `None` while the catalog's text is unknown.
+        let (mut finding, mut recorded) = (None, Some(job.error.clone()));
+        loop {
+            tokio::time::sleep(STAGING_POLL).await;
+            let cause = pause.cause().map(|why| format!("restore {} is paused: {why}", job.id));
+            if let Some(cause) = &cause {
+                turn.release();
+                let finding =
+                    finding.get_or_insert_with(|| self.node.metrics().backups.reporter(&job.hub.name));
+                if finding.report(None, Some((code, cause.clone()))) {
+                    tracing::warn!(code = code.id, hub = job.hub.name, %cause, "{}", code.title);
+                }
+            } else {
+                turn.request();
+                finding = None;
+            }
+            pause.has_turn.send_replace(turn.is_granted());
+            let text = cause.map(|it| OperationError::Coded(code, it).record()).unwrap_or_default();
+            let update = job.update(RestoreStep::Pause(text.clone()));
+            if recorded.as_ref() != Some(&text)
+                && catalog.has_cluster_version(update.since()).await.unwrap_or(false)
+            {
+                let outcome = catalog.commit_step(update.into(), None).await;
+                recorded = matches!(outcome, Ok(None)).then_some(text);
+            }
+        }
+    }
+
     async fn replace_lost_founder(&self, job: &RestoreJob) -> Result<(), OperationError> {
         if !self.node.catalog().is_leader() {
             return Ok(());

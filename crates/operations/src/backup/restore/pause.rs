@@ -19,7 +19,7 @@ use crate::backup::ObjectStores;
 /// A store counts as hung when it has answered none of a restore's requests for this long.
 const HUNG_AFTER: Duration = Duration::from_secs(10);
 
-/// What a restore's requests share with the runner.
+/// What a restore's requests share with its task.
 #[derive(Debug)]
 pub(crate) struct Pause {
     requests: Mutex<Requests>,

@@ -17,7 +17,7 @@ const CALL: NodeCall<Vec<(u32, String)>, ()> = NodeCall::json(Service::CloseRepl
 const NODE_WAIT: Duration = Duration::from_secs(5);
 
 impl BackupService {
-    pub(super) async fn serve_replacements(&self) {
+    pub(in crate::backup) async fn serve_replacements(&self) {
         CALL.serve(self.node.gateway(), |hubs| self.node.close_replaced(hubs)).await;
     }
 
