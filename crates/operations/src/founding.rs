@@ -1,34 +1,38 @@
-//! Runs this node's share of restores and recoveries, in one supervised task per job.
+//! Runs every job that founds a lineage, in one supervised task each: restores, recoveries and promotions.
 //!
-//! The steps are in [`procedures`]. A standby's promotion is not such a job: the link's records in the store decide
-//! its steps, so the link's controller takes them.
+//! The steps are in [`procedures`] and [`archive::link::promotion`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use control::Layout;
+use engine::catalog::backup::RestoreJob;
 use engine::catalog::recovery::RecoveryJob;
 use futures_util::future::BoxFuture;
 use node::jobs::{Job, JobError, JobSpec, Next};
 use procedures::{Progress, recovery};
 use runtime::retry::RetryPolicy;
 use runtime::tasks::{Supervisor, TaskSet};
+use tokio::sync::watch;
 
-use crate::backup::restore::Turn;
-use crate::backup::{BackupService, JobHost, is_in_use};
+use crate::backup::restore::Restores;
+use crate::backup::{BackupService, JobHost, Promoter, is_in_use};
 use crate::recovery::remove_dead_nodes;
 
 /// How often a recovery checks what the catalog does not announce, such as the number of voters.
 const RECOVERY_POLL: Duration = Duration::from_secs(1);
-/// How often a waiting restore reads its row. Changes do not wake it, because a cluster restore queues many.
-const RESTORE_POLL: Duration = Duration::from_secs(2);
+const RESTORE_RETRY: Duration = Duration::from_secs(2);
+/// Clients are waiting for a promotion, so this delay does not grow.
+const PROMOTION_RETRY: Duration = Duration::from_millis(500);
 
 /// Starts the jobs as they appear in the catalog. Recoveries end with `until_drain`.
 pub fn spawn(service: &Arc<BackupService>, tasks: &Supervisor, until_drain: &Supervisor) {
     let (parent, until_drain) = (tasks.clone(), until_drain.clone());
     let new = move |service| Foundings {
         service,
+        listed: watch::Sender::default(),
         restores: TaskSet::new(&parent),
+        promotions: TaskSet::new(&parent),
         recoveries: TaskSet::new(&until_drain),
     };
     let spec = JobSpec::on_every_node("founding list").when(|it| is_in_use(it) || has_recoveries(it));
@@ -41,7 +45,10 @@ fn has_recoveries(layout: &Layout) -> bool {
 
 struct Foundings {
     service: Arc<BackupService>,
+    listed: watch::Sender<Vec<RestoreJob>>,
     restores: TaskSet<u32>,
+    /// A change of the store replaces the task, so that no round keeps waiting for a store that was given up.
+    promotions: TaskSet<(String, String, bool)>,
     recoveries: TaskSet<u32>,
 }
 
@@ -53,21 +60,33 @@ impl Job for Foundings {
             if has_recoveries(&layout) {
                 let jobs = node.catalog().recoveries().await?;
                 self.recoveries.sync(jobs.iter().map(|job| job.id), |&id, tasks| {
-                    let new = move |service| Founding { service, id, source: Source::Replicas(None) };
+                    let new = move |service| Founding { service, source: Source::Replicas(id, None) };
                     JobSpec::on_every_node(format!("recovery {id}")).spawn(node, tasks, service, new);
                 });
             }
             if is_in_use(&layout) {
-                let jobs = node.catalog().backups().await?.restores;
-                self.restores.sync(jobs.iter().map(|job| job.id), |&id, tasks| {
-                    let new = move |service: Arc<BackupService>| {
-                        let source = Source::Backup(Turn::new(&service, id));
-                        Founding { service, id, source }
-                    };
-                    let retry = RetryPolicy::new(Duration::from_secs(2), Duration::from_secs(4));
+                let backups = node.catalog().backups().await?;
+                self.listed.send_replace(backups.restores.clone());
+                self.restores.sync(backups.restores.iter().map(|job| job.id), |&id, tasks| {
+                    let context = (Arc::clone(service), self.listed.subscribe());
+                    let new =
+                        move |(service, listed)| Founding { service, source: Source::Backup(id, listed) };
+                    let retry = RetryPolicy::new(RESTORE_RETRY, RESTORE_RETRY * 2);
                     JobSpec::on_every_node(format!("restore {id}"))
                         .retry(retry)
-                        .spawn(node, tasks, service, new);
+                        .spawn(node, tasks, &context, new);
+                });
+                let due = Box::pin(Promoter::list(service, &backups)).await?;
+                self.promotions.sync(due, |(hub, ..), tasks| {
+                    let context = (Arc::clone(service), hub.clone());
+                    let new = |(service, hub): (Arc<BackupService>, String)| {
+                        let source = Source::Standby(Box::new(Promoter::new(&service, hub)));
+                        Founding { service, source }
+                    };
+                    let retry = RetryPolicy::new(PROMOTION_RETRY, PROMOTION_RETRY);
+                    JobSpec::on_leader(format!("promotion {hub}"))
+                        .retry(retry)
+                        .spawn(node, tasks, &context, new);
                 });
             }
             Ok(Next::Idle)
@@ -77,53 +96,66 @@ impl Job for Foundings {
 
 struct Founding {
     service: Arc<BackupService>,
-    id: u32,
     source: Source,
 }
 
 /// Where the new lineage's tables come from.
 enum Source {
-    Backup(Turn),
-    /// The surviving replicas. Holds the receipt once only its dead nodes are left to remove.
-    Replicas(Option<Box<RecoveryJob>>),
-}
-
-impl Founding {
-    /// Reads the job's row, and takes the steps that are due on this node.
-    async fn advance(&mut self) -> Result<Progress, JobError> {
-        let (service, node, id) = (&self.service, self.service.node(), self.id);
-        match &mut self.source {
-            Source::Backup(turn) => {
-                let jobs = node.catalog().backups().await?.restores;
-                let Some(job) = jobs.iter().find(|job| job.id == id) else { return Ok(Progress::Ended) };
-                Ok(Box::pin(service.advance_restore(job, turn)).await?)
-            }
-            Source::Replicas(Some(receipt)) => Ok(Box::pin(remove_dead_nodes(node, receipt)).await?),
-            Source::Replicas(receipt) => {
-                let (host, jobs) = (JobHost::new(service.stores()), node.catalog().recoveries().await?);
-                let Some(job) = jobs.iter().find(|job| job.id == id) else { return Ok(Progress::Ended) };
-                let progress = Box::pin(recovery::round(&host, job, &jobs)).await?;
-                if progress != Progress::Ended {
-                    return Ok(progress);
-                }
-                *receipt = Some(Box::new(job.clone()));
-                Ok(Box::pin(remove_dead_nodes(node, job)).await?)
-            }
-        }
-    }
+    /// The cut of the restore with this id.
+    Backup(u32, Restores),
+    /// The survivors of the recovery with this id. Holds its receipt once only its dead nodes are left to remove.
+    Replicas(u32, Option<Box<RecoveryJob>>),
+    /// The tables that have followed a link.
+    Standby(Box<Promoter>),
 }
 
 impl Job for Founding {
     fn round(&mut self) -> BoxFuture<'_, Result<Next, JobError>> {
         Box::pin(async move {
-            let progress = self.advance().await?;
-            match (progress, &self.source) {
-                (Progress::Ended, _) => return Ok(Next::Done),
-                (Progress::Waiting, Source::Replicas(_)) => return Ok(Next::Poll(RECOVERY_POLL)),
-                (Progress::Waiting, Source::Backup(turn)) => turn.wait(RESTORE_POLL).await,
-                (Progress::Advanced, _) => self.service.node().refresh_hubs(),
-            }
-            Ok(Next::Pause(Duration::ZERO))
+            let (service, at_once) = (&self.service, Next::Pause(Duration::ZERO));
+            let (progress, wait) = match &mut self.source {
+                // A restore waits within its round.
+                Source::Backup(id, listed) => {
+                    (Box::pin(service.advance_restore(*id, listed)).await?, at_once)
+                }
+                Source::Replicas(id, receipt) => {
+                    (Box::pin(advance_recovery(service, *id, receipt)).await?, Next::Poll(RECOVERY_POLL))
+                }
+                Source::Standby(promoter) => return Box::pin(promoter.round(service)).await,
+            };
+            Ok(match progress {
+                Progress::Advanced => {
+                    service.node().refresh_hubs();
+                    at_once
+                }
+                Progress::Waiting => wait,
+                Progress::Ended => Next::Done,
+            })
         })
     }
+
+    fn set_blocked<'a>(&'a mut self, reason: Option<&'a str>) -> BoxFuture<'a, ()> {
+        match &self.source {
+            Source::Standby(promoter) => Box::pin(promoter.set_blocked(&self.service, reason)),
+            Source::Backup(..) | Source::Replicas(..) => Box::pin(async {}),
+        }
+    }
+}
+
+async fn advance_recovery(
+    service: &BackupService,
+    id: u32,
+    receipt: &mut Option<Box<RecoveryJob>>,
+) -> Result<Progress, JobError> {
+    if let Some(job) = receipt.as_deref() {
+        return Ok(Box::pin(remove_dead_nodes(service.node(), job)).await?);
+    }
+    let (host, jobs) = (JobHost::new(service.stores()), service.node().catalog().recoveries().await?);
+    let Some(job) = jobs.iter().find(|job| job.id == id) else { return Ok(Progress::Ended) };
+    let progress = Box::pin(recovery::round(&host, job, &jobs)).await?;
+    if progress != Progress::Ended {
+        return Ok(progress);
+    }
+    *receipt = Some(Box::new(job.clone()));
+    Ok(Box::pin(remove_dead_nodes(service.node(), job)).await?)
 }

@@ -13,6 +13,7 @@ use engine::time::Timestamp;
 use super::record::NO_REPORT;
 use super::{
     Heartbeat, LinkStore, Loss, Member, Record, StandbyCut, State, Transfer, freeze_reason, frozen_by,
+    promotion,
 };
 use crate::{Error, mutants};
 
@@ -91,13 +92,8 @@ pub struct Controller {
 type Proposal = Result<Option<Record>, Failure>;
 
 impl Controller {
-    /// Takes one step, starting from the record in the catalog. Returns the newest record that it has seen.
-    pub async fn round(
-        &mut self,
-        host: &dyn Host,
-        store: &LinkStore,
-        known: &Record,
-    ) -> Result<Record, Failure> {
+    /// Reads on from the record in the catalog, and stores the newest one there.
+    pub async fn read(host: &dyn Host, store: &LinkStore, known: &Record) -> Result<Record, Failure> {
         let me = host.member().cluster;
         if known.state() == State::Joining && known.standby.cluster == me && store.append(known).await? {
             store.notify_owner(known).await?;
@@ -110,10 +106,10 @@ impl Controller {
         if record != *known {
             host.observe(&record).await?;
         }
-        self.act(host, store, record).await
+        Ok(record)
     }
 
-    /// A round without the read. A stale record is harmless, as it is for a deposed leader.
+    /// Takes one step, and returns the newest record. A stale record is harmless, as it is for a deposed leader.
     pub async fn act(
         &mut self,
         host: &dyn Host,
@@ -128,22 +124,19 @@ impl Controller {
         if record.moved.is_some() && host.lineage().is_none_or(|it| record.is_owned_by(&me, it)) {
             return Ok(record);
         }
-        let is_standby = record.standby.cluster == me && record.state() != State::Ended;
-        let proposal = match (host.lineage(), record.founding().filter(|_| record.owner.cluster == me)) {
-            (Some(lineage), _) if record.is_owned_by(&me, lineage) => self.own(host, store, &record).await?,
-            (Some(lineage), _) => step_down(host, store, &record, lineage).await?,
-            (None, Some(transfer)) => host.found(&record, transfer).await.map(|()| None)?,
-            (None, None) if is_standby => self.stand_by(host, store, &record).await?,
-            // This cluster was started from an old disk image. It becomes the standby after a failover.
-            (None, None) if record.owner.cluster == me && record.state() != State::Ended => None,
-            (None, None) => host.leave().await.map(|()| None)?,
-        };
-        let Some(next) = proposal else { return Ok(record) };
-        if !store.append(&next).await? {
+        if promotion::is_due(&record, &me, host.lineage()) {
             return Ok(record);
         }
-        host.observe(&next).await?;
-        Ok(next)
+        let is_standby = record.standby.cluster == me && record.state() != State::Ended;
+        let proposal = match host.lineage() {
+            Some(lineage) if record.is_owned_by(&me, lineage) => self.own(host, store, &record).await?,
+            Some(lineage) => step_down(host, store, &record, lineage).await?,
+            None if is_standby => self.stand_by(host, store, &record).await?,
+            // This cluster was started from an old disk image. It becomes the standby after a failover.
+            None if record.owner.cluster == me && record.state() != State::Ended => None,
+            None => host.leave().await.map(|()| None)?,
+        };
+        commit(host, store, record, proposal).await
     }
 
     fn waited(&self, host: &dyn Host) -> Duration {
@@ -213,20 +206,7 @@ impl Controller {
     }
 
     async fn serve(&mut self, host: &dyn Host, store: &LinkStore, record: &Record) -> Proposal {
-        let is_new = record.transfers.last().is_some_and(|transfer| transfer.resumed_at.is_none());
-        if is_new && !host.activate().await? {
-            return Ok(None);
-        }
-        if is_new && record.state() == State::Active {
-            return Ok(Some(record.amend(|transfer| transfer.resumed_at = Some(host.now().into()))));
-        }
-        let HubState { freezes, heartbeat, restorable } = host.inspect().await?;
-        for reason in freezes {
-            // This round may be stale, and a later request's freeze must stay.
-            if frozen_by(&reason).is_some_and(|request| request < record.number) {
-                host.maintain(Operation::Thaw(reason)).await?;
-            }
-        }
+        let HubState { heartbeat, restorable, .. } = lift_freezes(host, record).await?;
         if record.state() == State::Ended {
             return host.leave().await.map(|()| None);
         }
@@ -278,6 +258,33 @@ impl Controller {
         self.send_heartbeat(host, store, &heartbeat).await?;
         followed.map(|_| None)
     }
+}
+
+/// Appends a proposal. Returns it if it has won its number, and otherwise `record`.
+pub(super) async fn commit(
+    host: &dyn Host,
+    store: &LinkStore,
+    record: Record,
+    proposal: Option<Record>,
+) -> Result<Record, Failure> {
+    let Some(next) = proposal else { return Ok(record) };
+    if !store.append(&next).await? {
+        return Ok(record);
+    }
+    host.observe(&next).await?;
+    Ok(next)
+}
+
+/// Lifts the freezes of requests that have ended. Returns the hub's state before that.
+pub(super) async fn lift_freezes(host: &dyn Host, record: &Record) -> Result<HubState, Failure> {
+    let state = host.inspect().await?;
+    for reason in &state.freezes {
+        // This round may be stale, and a later request's freeze must stay.
+        if frozen_by(reason).is_some_and(|request| request < record.number) {
+            host.maintain(Operation::Thaw(reason.clone())).await?;
+        }
+    }
+    Ok(state)
 }
 
 /// The owner's part of a switchover.

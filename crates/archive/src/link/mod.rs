@@ -2,10 +2,12 @@
 //!
 //! A hub's ownership is a sequence of numbered [`Record`]s. Each is written with a create-only put, so of two
 //! competing transitions exactly one happens. Both clusters run a [`Controller`], which acts on the newest record.
+//! Once a record has moved ownership, [`promotion`] founds the hub.
 
 mod controller;
 mod objects;
 mod offline;
+pub mod promotion;
 mod record;
 mod relocation;
 mod store;

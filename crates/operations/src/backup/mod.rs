@@ -62,6 +62,7 @@ pub use freeze::Thaw;
 pub use history::{Blocker, HubHistory, Takeover};
 pub(crate) use host::JobHost;
 pub use instance::InstanceRequest;
+pub(crate) use link::Promoter;
 pub use manage::{HubBackup, status};
 pub use object_stores::ObjectStores;
 pub(crate) use procedures::LOCATION_WAIT;
@@ -86,8 +87,6 @@ pub struct BackupService {
     snapshots: Semaphore,
     /// The ids of the replaced hubs that this node has closed on all nodes.
     replaced: Mutex<BTreeSet<u32>>,
-    /// The ids of the restores that this node can stage. The first has the turn, and the others follow oldest first.
-    restore_queue: watch::Sender<Vec<u32>>,
     tasks: Tasks,
     links: link::LinkRuntime,
     /// Changes when a verification on this node has ended.
@@ -105,7 +104,6 @@ impl BackupService {
             node,
             stores,
             replaced: Mutex::default(),
-            restore_queue: watch::Sender::default(),
             tasks: Tasks::default(),
             links: link::LinkRuntime::default(),
             snapshots: Semaphore::new(TRANSFERS_MAX),

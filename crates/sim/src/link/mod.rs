@@ -1,6 +1,6 @@
 //! Switches and fails a hub over between two clusters that crash and lose access to the store.
 //!
-//! The controller, the ownership records and the serving gate are production code. Logs, archives and catalogs are
+//! The controller, the promotion, the records and the serving gate are production code. Logs, archives and catalogs are
 //! modelled. Each cluster runs two controllers at once, as it may while its catalog leader changes.
 
 mod host;
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use archive::link::{Controller, LinkStore, Member, Record, Request, State};
+use archive::link::{Controller, LinkStore, Member, Record, Request, State, promotion};
 use archive::{Bucket, Error};
 use engine::catalog::backup::{BACKUP_SINCE, BackupConfig, LinkConfig};
 use partition::link_gate::LinkGate;
@@ -195,7 +195,11 @@ impl Run {
                 loop {
                     self.pause(pause).await;
                     let known = self.world().clusters[cluster].record.clone();
-                    drop(controller.round(&SimHost::new(self, cluster), &store, &known).await);
+                    let host = SimHost::new(self, cluster);
+                    let Ok(record) = Controller::read(&host, &store, &known).await else { continue };
+                    // At most one of the two has a step to take.
+                    drop(controller.act(&host, &store, record.clone()).await);
+                    drop(promotion::round(&host, &store, record).await);
                 }
             };
             let _crashed: Option<()> =

@@ -76,7 +76,7 @@ impl NodeHost<'_> {
     /// Starts the new lineage in the standby's tables, and creates the hub on the nodes that have finished.
     ///
     /// `archive` is `None` in a failover without the store, whose cut names no snapshots.
-    pub(super) async fn promote(
+    async fn promote(
         &self,
         record: &Record,
         transfer: &Transfer,
@@ -292,6 +292,10 @@ impl Host for NodeHost<'_> {
 
     async fn found(&self, record: &Record, transfer: &Transfer) -> Result<(), Failure> {
         let (service, row) = (self.service, &self.link.row);
+        if row.offline.is_some() {
+            let descriptor = Box::pin(service.stored_descriptor(self.link)).await?;
+            return Ok(Box::pin(self.promote(record, transfer, descriptor, None)).await?);
+        }
         let (archive, descriptor) = service.stores.bucket(&row.url)?.open(&transfer.archive).await?;
         // A restore competes for the same claim, unless it has taken over a later archive. `activate` writes the record.
         let claim = Claim { by: LINK_CLAIMANT.to_owned(), at: self.now().into() };

@@ -1,7 +1,7 @@
 //! Links to other clusters on a running node. The protocol itself is in `archive::link`.
 //!
 //! The catalog leader runs one controller per link (`runner`, `host`). Every node checks the ownership of its linked
-//! hubs (`gatekeeper`), and the future voters of a standby keep its tables (`stager`).
+//! hubs (`gatekeeper`), and the future voters of a standby keep its tables (`stager`) until `promoter` founds the hub.
 
 mod cleanup;
 mod discovery;
@@ -12,6 +12,7 @@ mod loss;
 mod monitor;
 mod offline;
 mod operations;
+mod promoter;
 mod pruning;
 mod queues;
 mod relocation;
@@ -23,7 +24,7 @@ pub(super) mod unfenced;
 
 use std::sync::{Arc, OnceLock};
 
-use archive::link::{LinkStore, Member, Record};
+use archive::link::{LinkStore, Member, Record, promotion};
 use engine::catalog::backup::{Backups, ChangeLink, LinkRow, LinkStep, ObservedRecord, PendingFence};
 use engine::catalog::{Command, HubView};
 use node::for_each_open_hub;
@@ -34,6 +35,8 @@ use runtime::observe::codes;
 use runtime::tasks::Supervisor;
 
 use super::BackupService;
+
+pub(crate) use promoter::Promoter;
 
 /// The part of [`BackupService`] that links use.
 #[derive(Debug, Default)]
@@ -84,6 +87,12 @@ impl Link {
     fn founders_row(&self) -> LinkRow {
         let nodes = self.row.offline.as_ref().map_or(&self.row.nodes, |it| &it.holders).clone();
         LinkRow { nodes, ..self.row.clone() }
+    }
+
+    /// Whether the next step is [`Promoter`]'s. A failover without the store begins by choosing its cut.
+    fn is_promoting(&self) -> bool {
+        self.row.offline.as_ref().is_some_and(|it| it.holders.is_empty())
+            || promotion::is_due(&self.record, &self.cluster, self.view.as_ref().map(|it| it.lineage().0))
     }
 
     /// Whether this cluster still has a hub that is no longer the current one.

@@ -104,7 +104,7 @@ impl BackupService {
         Ok(Box::pin(self.describe_link(&link)).await)
     }
 
-    async fn step_offline(
+    pub(super) async fn step_offline(
         &self,
         link: &Link,
         record: &Record,
@@ -114,29 +114,7 @@ impl BackupService {
         self.step_link(&link.row, LinkStep::Offline(OfflineStep { state, observed: observed(record) })).await
     }
 
-    /// Takes the next step. Returns whether clients are waiting for another.
-    pub(super) async fn advance_offline(&self, link: &Link) -> Result<bool, OperationError> {
-        let (host, holders) =
-            (NodeHost { service: self, link }, link.row.offline.clone().unwrap_or_default().holders);
-        match link.record.transfers.last().filter(|_| !holders.is_empty()) {
-            None => self.choose_cut(&host).await?,
-            Some(transfer) if link.view.is_none() => {
-                let descriptor = self.stored_descriptor(link).await?;
-                Box::pin(host.promote(&link.record, transfer, descriptor, None)).await?;
-            }
-            Some(transfer) if transfer.resumed_at.is_none() => {
-                if host.activate().await? {
-                    let resumed = link.record.amend(|it| it.resumed_at = Some(self.now().into()));
-                    self.step_offline(link, &Record { number: link.record.number, ..resumed }, holders)
-                        .await?;
-                }
-            }
-            Some(_) => return Box::pin(self.begin_move(link)).await.map(|()| false),
-        }
-        Ok(true)
-    }
-
-    async fn choose_cut(&self, host: &NodeHost<'_>) -> Result<(), OperationError> {
+    pub(super) async fn choose_cut(&self, host: &NodeHost<'_>) -> Result<(), OperationError> {
         let link = host.link;
         let mut reports = self.call_stagers(&link.row, &link.record, Task::Inspect(())).await;
         let error = reports.values().find_map(|report| OperationError::recorded(&report.error));
@@ -151,7 +129,7 @@ impl BackupService {
     }
 
     /// The hub's definition, which the chosen nodes keep with their tables.
-    async fn stored_descriptor(&self, link: &Link) -> Result<Descriptor, OperationError> {
+    pub(super) async fn stored_descriptor(&self, link: &Link) -> Result<Descriptor, OperationError> {
         let reports = self.call_stagers(&link.founders_row(), &link.record, Task::Status(())).await;
         reports.into_values().find_map(|it| it.descriptor).ok_or_else(|| {
             refused(format!(

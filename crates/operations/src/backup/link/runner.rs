@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::link::{Controller, State};
+use archive::link::{Controller, LinkStore, Record, State};
 use engine::catalog::backup::{Backups, LinkRow, LinkStep};
 use engine::catalog::{NodeState, Placed, PlacementPolicy};
 use engine::id::NodeId;
@@ -21,7 +21,7 @@ use super::{Link, refused, with_remedy};
 use crate::backup::{BackupService, is_in_use};
 
 /// The pause between rounds while ownership is moving, and otherwise.
-const BUSY_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(500);
 /// The pause of a standby, which adds to its lag.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(200);
@@ -86,7 +86,7 @@ struct LinkJob {
     assigned: Duration,
     /// The record in the last read, and its monotonic time. A failed round clears it.
     read: Option<(u64, Duration)>,
-    /// The link, if the last round could read it.
+    /// The link, if the last round could read it and found no promotion.
     link: Option<Link>,
 }
 
@@ -108,14 +108,10 @@ impl Job for LinkJob {
         Box::pin(async move {
             self.link = None;
             let service = &self.service;
-            let link = self.link.insert(service.link(&self.hub).await?);
-            let (now, mut assignment) = (service.node.platform().clock.monotonic(), Ok(()));
-            let is_following =
-                link.view.is_none() && link.row.offline.is_none() && link.record.moved.is_none();
-            if is_following && (link.row.nodes.is_empty() || now >= self.assigned + ASSIGN_EVERY) {
-                self.assigned = now;
-                assignment = Box::pin(assign(service, link)).await;
-            }
+            self.link = Some(service.link(&self.hub).await?).filter(|it| !it.is_promoting());
+            let Some(link) = &mut self.link else { return Ok(Next::Poll(PAUSE)) };
+            let now = service.node.platform().clock.monotonic();
+            let assignment = Box::pin(assign_if_due(service, link, &mut self.assigned)).await;
             let read = self.read.take().filter(|(number, at)| {
                 *number == link.record.number && now < *at + read_every(service, link)
             });
@@ -129,19 +125,22 @@ impl Job for LinkJob {
     }
 
     fn set_blocked<'a>(&'a mut self, reason: Option<&'a str>) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let problem = reason.unwrap_or_default();
-            // Only the code is compared, because a store's message may differ each time.
-            if let Some(Link { row, .. }) = &self.link
-                && problem.split(' ').next() != row.problem.split(' ').next()
-            {
-                drop(self.service.step_link(row, LinkStep::Report(problem.to_owned())).await);
-            }
-        })
+        Box::pin(report_problem(&self.service, self.link.as_ref(), reason))
     }
 }
 
-fn with_lost_store_remedy(error: OperationError, link: &Link) -> OperationError {
+/// Sets or clears the link's problem.
+pub(super) async fn report_problem(service: &BackupService, link: Option<&Link>, reason: Option<&str>) {
+    let problem = reason.unwrap_or_default();
+    // Only the code is compared, because a store's message may differ each time.
+    if let Some(Link { row, .. }) = link
+        && problem.split(' ').next() != row.problem.split(' ').next()
+    {
+        drop(service.step_link(row, LinkStep::Report(problem.to_owned())).await);
+    }
+}
+
+pub(super) fn with_lost_store_remedy(error: OperationError, link: &Link) -> OperationError {
     if !matches!(error, OperationError::Archive(archive::Error::Unavailable(_))) {
         return error;
     }
@@ -183,38 +182,52 @@ async fn advance(
     reads: bool,
 ) -> Result<bool, OperationError> {
     if link.row.offline.is_some() {
-        return Box::pin(service.advance_offline(link)).await;
+        return Box::pin(service.begin_move(link)).await.map(|()| false);
     }
     if link.record.moved.is_some() && !link.is_superseded() {
         return Box::pin(service.follow_move(link, &link.record)).await.map(|()| false);
     }
     let (store, host) = (service.link_store(&link.row)?, NodeHost { service, link });
-    let record = if reads {
-        if let (Err(forked), Some(view)) = (Box::pin(host.check_not_forked()).await, &link.view) {
-            Box::pin(service.dispute_receipt(view)).await?;
-            let newest = store.read_on(link.record.number).await?;
-            // While the other copy is the owner, this one must not act on its records, such as a move.
-            if newest != link.record && !newest.is_owned_by(&link.cluster, view.lineage().0) {
-                service.step_link(&link.row, LinkStep::Observe(super::observed(&newest))).await?;
-            }
-            return Err(forked);
-        }
-        controller.round(&host, &store, &link.record).await?
-    } else {
-        controller.act(&host, &store, link.record.clone()).await?
-    };
-    let is_promoting = record.owner.cluster == link.cluster
-        && record.state() == State::Active
-        && record.transfers.last().is_some_and(|transfer| transfer.resumed_at.is_none());
+    let record = if reads { Box::pin(read_newest(&host, &store)).await? } else { link.record.clone() };
+    let record = Box::pin(controller.act(&host, &store, record)).await?;
     if link.row.moving.is_some()
         && record == link.record
         && record.state() == State::Active
-        && !is_promoting
         && !link.is_superseded()
     {
         Box::pin(service.begin_move(link)).await?;
     }
-    Ok(record.is_switching() || is_promoting)
+    Ok(record.is_switching())
+}
+
+/// Reads the newest record. Fails if the hub has forked.
+pub(super) async fn read_newest(host: &NodeHost<'_>, store: &LinkStore) -> Result<Record, OperationError> {
+    let (service, link) = (host.service, host.link);
+    if let (Err(forked), Some(view)) = (Box::pin(host.check_not_forked()).await, &link.view) {
+        Box::pin(service.dispute_receipt(view)).await?;
+        let newest = store.read_on(link.record.number).await?;
+        // While the other copy is the owner, this one must not act on its records, such as a move.
+        if newest != link.record && !newest.is_owned_by(&link.cluster, view.lineage().0) {
+            service.step_link(&link.row, LinkStep::Observe(super::observed(&newest))).await?;
+        }
+        return Err(forked);
+    }
+    Ok(Controller::read(host, store, &link.record).await?)
+}
+
+/// Chooses a standby's nodes if it has none, or if `assigned`, the time of the last choice, is long ago.
+pub(super) async fn assign_if_due(
+    service: &BackupService,
+    link: &mut Link,
+    assigned: &mut Duration,
+) -> Result<(), OperationError> {
+    let now = service.node.platform().clock.monotonic();
+    let is_following = link.view.is_none() && link.row.offline.is_none() && link.record.moved.is_none();
+    if is_following && (link.row.nodes.is_empty() || now >= *assigned + ASSIGN_EVERY) {
+        *assigned = now;
+        Box::pin(assign(service, link)).await?;
+    }
+    Ok(())
 }
 
 /// Chooses the hub's future voters. Nodes that have tables keep them while they are eligible.

@@ -1,6 +1,6 @@
 //! Stages the restores of which this node is the founder, and replaces founders that are lost.
 //!
-//! A node stages one restore at a time. One that waits for its store gives its turn to the next.
+//! A node stages one restore at a time: its oldest that the catalog does not show as waiting for its store.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,85 +19,69 @@ use crate::backup::{BackupService, JobHost};
 const FOUNDER_TIMEOUTS: u32 = 3;
 /// How often the founder checks whether an attempt waits for its store.
 const STAGING_POLL: Duration = Duration::from_millis(200);
+/// How often a waiting restore checks its founder.
+const FOUNDER_POLL: Duration = Duration::from_secs(2);
 
-/// A restore's place in its founder's queue. Dropping it leaves the queue.
-#[derive(Debug)]
-pub(crate) struct Turn {
-    queue: watch::Sender<Vec<u32>>,
-    id: u32,
-}
+/// The catalog's restores, as this node last listed them.
+pub(crate) type Restores = watch::Receiver<Vec<RestoreJob>>;
 
-impl Turn {
-    /// A place outside the queue.
-    pub(crate) fn new(service: &BackupService, id: u32) -> Self {
-        Self { queue: service.restore_queue.clone(), id }
-    }
-
-    fn is_granted(&self) -> bool {
-        self.queue.borrow().first() == Some(&self.id)
-    }
-
-    fn request(&self) {
-        self.queue.send_modify(|queue| {
-            if !queue.contains(&self.id) {
-                queue.push(self.id);
-                queue[1..].sort_unstable();
-            }
-        });
-    }
-
-    fn release(&self) {
-        self.queue.send_modify(|queue| queue.retain(|id| *id != self.id));
-    }
-
-    /// Returns when the turn is granted, or after `limit`.
-    pub(crate) async fn wait(&self, limit: Duration) {
-        let mut queue = self.queue.subscribe();
-        let granted = async { queue.wait_for(|it| it.first() == Some(&self.id)).await.is_ok() };
-        let _is_granted = tokio::time::timeout(limit, granted).await;
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        self.release();
-    }
+fn has_turn(job: &RestoreJob, all: &[RestoreJob]) -> bool {
+    let is_running = |it: &RestoreJob| it.stage() == RestoreStage::Staging && it.error.is_empty();
+    !all.iter().any(|it| it.id < job.id && it.node == job.node && is_running(it))
 }
 
 impl BackupService {
-    /// Takes this node's next step of a restore. An attempt that is cancelled or reassigned ends at its next report.
+    /// Takes this node's next step of a restore, or waits until one may be due.
+    ///
+    /// Other changes of the catalog do not end the wait, because a cluster restore queues many restores.
     pub(crate) async fn advance_restore(
         &self,
-        job: &RestoreJob,
-        turn: &Turn,
+        id: u32,
+        listed: &mut Restores,
     ) -> Result<Progress, OperationError> {
-        let mut host = JobHost::new(&self.stores);
-        if job.node != host.id().0 || job.stage() != RestoreStage::Staging {
-            turn.release();
-            let progress = Box::pin(restore::round(&host, job)).await?;
-            if progress == Progress::Waiting {
-                Box::pin(self.replace_lost_founder(job)).await?;
-            }
-            return Ok(progress);
+        let state = |all: &[RestoreJob]| {
+            all.iter().find(|it| it.id == id).map(|it| (it.node, it.stage(), has_turn(it, all)))
+        };
+        let before = state(&listed.borrow());
+        // The list may predate the end of the previous attempt.
+        let all = self.node.catalog().backups().await?.restores;
+        let Some(job) = all.iter().find(|it| it.id == id) else { return Ok(Progress::Ended) };
+        let host = JobHost::new(&self.stores);
+        let progress = if job.node != host.id().0 || job.stage() != RestoreStage::Staging {
+            Box::pin(restore::round(&host, job)).await?
+        } else if has_turn(job, &all) {
+            Box::pin(self.attempt_restore(host, job, listed)).await?
+        } else {
+            Progress::Waiting
+        };
+        if progress == Progress::Waiting {
+            Box::pin(self.replace_lost_founder(job)).await?;
+            let changed = async { listed.wait_for(|all| state(all) != before).await.is_ok() };
+            let _has_changed = tokio::time::timeout(FOUNDER_POLL, changed).await;
         }
-        if !turn.is_granted() {
-            turn.request();
-            return Ok(Progress::Waiting);
-        }
+        Ok(progress)
+    }
+
+    /// An attempt that is cancelled or reassigned ends at its next progress report.
+    async fn attempt_restore(
+        &self,
+        mut host: JobHost,
+        job: &RestoreJob,
+        listed: &Restores,
+    ) -> Result<Progress, OperationError> {
         let pause = Pause::new();
         host.pause = Some(Arc::clone(&pause));
         let outcome = tokio::select! {
             biased;
             outcome = Box::pin(restore::round(&host, job)) => outcome,
-            never = Box::pin(self.track_pauses(job, &pause, turn)) => match never {},
+            never = Box::pin(self.track_pauses(job, &pause, listed)) => match never {},
         };
-        turn.release();
         // A commit whose reply was lost may have created the hub.
         outcome.inspect_err(|_| self.node.refresh_hubs())
     }
 
-    /// While the attempt waits for its store, gives up its turn and reports the cause.
-    async fn track_pauses(&self, job: &RestoreJob, pause: &Pause, turn: &Turn) -> Infallible {
+    /// Records why the attempt waits for its store, and holds its reads back while another restore has the turn.
+    async fn track_pauses(&self, job: &RestoreJob, pause: &Pause, listed: &Restores) -> Infallible {
         let (catalog, code) = (self.node.catalog(), &codes::RESTORE_STALLED);
         // The attempt begins by raising its number.
         let job = RestoreJob { attempt: job.attempt + 1, ..job.clone() };
@@ -107,17 +91,15 @@ impl BackupService {
             tokio::time::sleep(STAGING_POLL).await;
             let cause = pause.cause().map(|why| format!("restore {} is paused: {why}", job.id));
             if let Some(cause) = &cause {
-                turn.release();
                 let finding =
                     finding.get_or_insert_with(|| self.node.metrics().backups.reporter(&job.hub.name));
                 if finding.report(None, Some((code, cause.clone()))) {
                     tracing::warn!(code = code.id, hub = job.hub.name, %cause, "{}", code.title);
                 }
             } else {
-                turn.request();
                 finding = None;
             }
-            pause.has_turn.send_replace(turn.is_granted());
+            pause.has_turn.send_replace(cause.is_none() && has_turn(&job, &listed.borrow()));
             let text = cause.map(|it| OperationError::Coded(code, it).record()).unwrap_or_default();
             let update = job.update(RestoreStep::Pause(text.clone()));
             if recorded.as_ref() != Some(&text)

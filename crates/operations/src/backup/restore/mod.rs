@@ -12,7 +12,7 @@ mod review;
 mod source_cluster;
 
 pub use cluster::{ClusterPlan, ClusterRequest};
-pub(crate) use founder::Turn;
+pub(crate) use founder::Restores;
 pub(crate) use pause::{Pause, PausingStore};
 pub(super) use plan::LINEAGE_LEAP;
 pub use plan::{Purpose, RestorePlan, Target};
