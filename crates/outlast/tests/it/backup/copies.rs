@@ -11,23 +11,19 @@ pub(super) fn copy(server: &Server, scratch: &Scratch, to: &str) {
     server.signal("CONT");
 }
 
-fn problem(server: &Server, hub: &str) -> Value {
-    run(server, &format!("backup status {hub}"))["hubs"][0]["problem"].clone()
-}
-
 /// The commands that a text prints, without `outlast`.
 fn commands(text: &Value) -> Vec<String> {
     let spans = text.as_str().expect("a text").split('`');
-    spans.filter_map(|it| Some(format!("{} --no-preview --yes", it.strip_prefix("outlast ")?))).collect()
+    spans.filter_map(|it| it.strip_prefix("outlast ")).map(str::to_owned).collect()
 }
 
-/// Waits until a copy has given way and uploaded its data. Returns its remedies.
+/// Waits until a copy is frozen and has its own archive. Returns its remedies: thaw, replace, and restore as a copy.
 fn wait_for_loss(server: &Server, hub: &str) -> Vec<String> {
     let status = server.poll_json(&["backup", "status", hub], |it| {
         it["hubs"][0]["problem"]["detail"].to_string().contains("--archive")
     });
     refused(server, &format!("backup create {hub}"), "OL-6008");
-    refused(server, &format!("hub thaw {hub} --yes"), "OL-6008");
+    refused(server, &format!("--hub {hub} instance start unhandled"), "OL-6");
     commands(&status["hubs"][0]["problem"]["detail"])
 }
 
@@ -55,24 +51,19 @@ fn an_old_disk_freezes_all_its_hubs_and_can_take_over_with_its_own_data() {
     }
     assert_eq!(causes(&server), "enabled abandoned abandoned");
 
-    run(&old, &remedies[1]);
+    let save = format!("hub restore orders --archive {} --as orders-copy", own_archive(&old));
+    assert_eq!(remedies, ["hub thaw orders", "hub restore orders --replace", save.as_str()]);
+    refused(&old, "hub thaw orders", "--yes");
+    create(&server, "orders");
+    refused(&old, "hub thaw orders --yes --timeout 1s", "OL-6050");
     assert!(run(&old, "hub thaw orders --yes --force")["supersedes"].is_string());
+    assert_fenced(&server);
     assert_eq!(instances(&old, "orders"), ["first"]);
-    wait_for_problem(&server, &json!("OL-6016"));
+    assert_eq!(causes(&old), "enabled abandoned abandoned taken-over");
     create(&server, "orders");
     run(&old, "backup replay orders --yes");
     assert_eq!(instances(&old, "orders"), ["first", "later", "original"]);
     create(&old, "orders");
-
-    run(&server, "hub delete orders --yes");
-    run(&server, "hub remove orders --confirm orders");
-    assert!(run(&server, "hub create orders --partitions 1")["warnings"].to_string().contains("OL-6052"));
-    server.poll_json(&["status"], |it| it["warnings"].to_string().contains("OL-6052"));
-    run(&server, &commands(&problem(&server, "orders")["detail"])[0]);
-    run(&server, "hub thaw orders --yes --force");
-    assert_eq!(instances(&server, "orders"), ["first", "later", "original"]);
-    server.poll_json(&["status"], |it| !it["warnings"].to_string().contains("OL-6052"));
-    wait_for_problem(&old, &json!("OL-6016"));
 }
 
 /// A node, its old disk that has lost the fork, and their first restore point. Both have `shared`, which only the
@@ -105,9 +96,8 @@ fn a_replay_onto_the_frozen_copys_data_skips_what_both_copies_had() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let (server, old, _) = fork_with_shared_request(&bucket, &scratch);
     let branch = own_archive(&old);
-    run(&old, &wait_for_loss(&old, "orders")[1]);
     run(&old, "hub thaw orders --yes --force");
-    wait_for_problem(&server, &json!("OL-6016"));
+    assert_fenced(&server);
     create(&server, "orders");
     let plan = "backup replay orders --dry-run";
     assert_eq!(outcomes(&run(&old, plan)), ["shared present", "original pending"]);
@@ -167,31 +157,31 @@ fn a_clone_without_a_backup_does_not_take_the_originals_later_requests_for_its_o
 }
 
 #[test]
-fn the_warning_of_a_reused_name_follows_the_owner_to_its_own_location() {
+fn a_new_hub_with_the_name_of_a_lost_one_freezes_only_if_it_backs_up_to_that_store() {
     let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
-    let (other, second) =
-        (Server::start_with(&scratch.join("other"), FREQUENT), file_url(&scratch.join("second")));
-    run(&other, &format!("backup enable --default --to {second}"));
-    run(&other, &format!("hub restore orders --from {} --as orders --yes", file_url(&store)));
+    let (other, url) = (Server::start_with(&scratch.join("other"), FREQUENT), file_url(&store));
+    run(&other, &format!("cluster restore --from {url} --yes"));
     run(&other, "hub thaw orders --yes --force");
-    start(&other, "orders", "later");
-    create(&other, "orders");
-    wait_for_problem(&server, &json!("OL-6016"));
+    assert_fenced(&server);
 
     run(&server, "hub delete orders --yes");
     run(&server, "hub remove orders --confirm orders");
     run(&server, "hub create orders --partitions 1");
-    server.poll_json(&words("backup status orders"), |it| {
-        it["hubs"][0]["problem"].to_string().contains(&second)
-    });
-    run(&server, &commands(&problem(&server, "orders")["detail"])[0]);
+    start(&server, "orders", "unrelated");
+    run(&server, &format!("backup enable orders --to {url}"));
+    wait_for_problem(&server, &json!("OL-6016"));
+    refused(&server, "--hub orders instance start unhandled", "OL-6");
+    start(&other, "orders", "later");
+    create(&other, "orders");
+
+    run(&server, "hub restore orders --replace --no-preview --yes");
     run(&server, "hub thaw orders --yes --force");
+    assert_fenced(&other);
     assert_eq!(instances(&server, "orders"), ["first", "later"]);
-    wait_for_problem(&other, &json!("OL-6016"));
 }
 
 #[test]
-fn one_copy_continues_if_each_was_first_in_a_partition() {
+fn both_copies_freeze_until_one_is_thawed_if_each_was_first_in_a_partition() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
     let server = start_on(&bucket, &scratch, "data", &[]);
     let (first, shared) = (back_up(&server, 2, "s3://bucket"), own_archive(&server));
@@ -207,11 +197,13 @@ fn one_copy_continues_if_each_was_first_in_a_partition() {
     let remedies = wait_for_loss(&clone, "orders");
 
     bucket.deny("data", &[]);
-    crate::until::until_it_is(|| own_archive(&server), |it| *it != shared);
+    wait_for_loss(&server, "orders");
+    // Neither copy uploads to the shared archive any more, so this needs no force.
+    run(&server, "hub thaw orders --yes");
     wait_for_problem(&server, &Value::Null);
     start(&server, "orders", "later");
     create(&server, "orders");
-    assert_eq!(causes(&server), "enabled abandoned forked");
+    assert_eq!(causes(&server), "enabled abandoned abandoned taken-over");
     for selector in [format!("--at {first}"), format!("--archive {shared}")] {
         assert_eq!(run(&server, &format!("backup verify orders {selector}"))["instances"], 1);
     }
@@ -222,10 +214,10 @@ fn one_copy_continues_if_each_was_first_in_a_partition() {
     assert_eq!(instances(&server, "kept"), ["cloned", "first"]);
     let replay = format!("backup replay orders --archive {} --dry-run", own_archive(&clone));
     assert_eq!(outcomes(&run(&server, &replay)), ["cloned pending"]);
-    run(&clone, &remedies[0]);
+    run(&clone, &format!("{} --no-preview --yes", remedies[1]));
     assert_eq!(instances(&clone, "orders"), ["first", "later", "original"]);
     assert!(run(&clone, "hub thaw orders --yes --force")["supersedes"].is_string());
-    wait_for_problem(&server, &json!("OL-6016"));
+    assert_fenced(&server);
 }
 
 #[test]
@@ -267,10 +259,9 @@ fn restore_points_hold_one_copy_if_both_stop_before_they_notice() {
     // Its uploads are older than its process, as those of an old disk are.
     bucket.deny("data", &[]);
     let server = start_on(&bucket, &scratch, "data", &[]);
-    let remedies = wait_for_loss(&server, "orders");
+    wait_for_loss(&server, "orders");
     restore("noticed");
-    run(&server, &remedies[1]);
-    run(&server, "hub thaw orders --yes --force");
+    run(&server, "hub thaw orders --yes");
     create(&server, "orders");
     assert_eq!(instances(&server, "orders"), ["e", "f", "first", "g", "h"]);
 }
@@ -300,10 +291,10 @@ fn a_forked_old_owner_shows_the_corrected_receipt_and_can_become_the_standby() {
     });
     let save = wait_for_loss(&east, "orders").pop().unwrap();
     east.poll_json(&words("backup status orders"), |it| it["hubs"][0]["rpo_ms"] == 0);
-    run(&east, &save);
+    run(&east, &format!("{save} --no-preview --yes"));
     assert_eq!(instances(&east, "orders-copy"), ["first", "lost"]);
     for command in commands(&link["problem"]["next"]) {
-        run(&east, command.trim_end_matches(" --no-preview --yes"));
+        run(&east, &command);
     }
     assert_eq!(wait_until_ready(&east, "standby")["receipts"][0]["complete"], false);
     start(&west, "orders", "later");

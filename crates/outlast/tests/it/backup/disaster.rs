@@ -78,7 +78,9 @@ fn a_source_that_returns_is_frozen_and_the_next_restore_follows_its_successor() 
 
     source.restart();
     wait_for_problem(&source, &json!("OL-6016"));
-    refused(&source, "hub thaw orders --yes", "OL-6016");
+    // Its lineage is below the successor's, which force does not change.
+    let output = refused(&source, "hub thaw orders --yes --force", "OL-6016");
+    assert!(output.contains("outlast hub restore orders --replace"), "{output}");
 
     successor.kill();
     let third = Server::start_with(&scratch.join("third"), FREQUENT);

@@ -59,7 +59,8 @@ fn every_takeover_waits_until_its_source_is_silent() {
     let BackedUp { server: source, store, scratch, .. } = BackedUp::start(1, SELDOM);
     let url = file_url(&store);
     for (name, restore) in [("all", "cluster restore"), ("one", "hub restore orders --as orders")] {
-        let new = Server::start_with(&scratch.join(name), SELDOM);
+        // The wait depends on the source's interval.
+        let new = Server::start_with(&scratch.join(name), FREQUENT);
         run(&new, &format!("{restore} --from {url} --yes"));
         let plan = run(&new, "hub thaw orders --dry-run");
         assert!(plan["blocker_ends_in_ms"].as_u64() > Some(60_000), "{plan}");
@@ -67,6 +68,16 @@ fn every_takeover_waits_until_its_source_is_silent() {
         refused(&new, "--hub orders instance start unhandled", "OL-6001");
     }
     start(&source, "orders", "unaffected");
+
+    // Force writes the record, and then waits until the source must have read it.
+    let mut forced = Server::start_with(&scratch.join("forced"), FREQUENT);
+    run(&forced, &format!("cluster restore --from {url} --yes"));
+    refused(&forced, "hub thaw orders --yes --force --timeout 1s", "OL-6050");
+    until_it_is(|| causes(&source), |it| it == "enabled cluster-restored");
+    forced.kill_and_restart();
+    let plan = run(&forced, "hub thaw orders --force --dry-run");
+    assert!(plan["blocker_ends_in_ms"].as_u64() > Some(60_000), "{plan}");
+    refused(&forced, "--hub orders instance start unhandled", "OL-6001");
 }
 
 #[test]
@@ -82,8 +93,8 @@ fn taking_over_from_a_source_that_uploads_needs_force_in_both_directions() {
         create(from, "orders");
         start(from, "orders", "unaffected");
         run(to, "hub thaw orders --yes --force");
+        assert_fenced(from);
         create(to, "orders");
-        wait_for_problem(from, &json!("OL-6016"));
         assert_eq!(instances(to, "orders"), ["first"]);
         create(from, "orders");
         assert!(run(to, "backup replay orders --dry-run").to_string().contains("unaffected"));
@@ -97,7 +108,7 @@ fn taking_over_from_a_source_that_uploads_needs_force_in_both_directions() {
     create(&source, "orders");
     refused(&other, "hub thaw orders --yes", "OL-6050");
     run(&other, "hub thaw orders --yes --force");
-    wait_for_problem(&source, &json!("OL-6016"));
+    assert_fenced(&source);
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use super::copies::copy;
 use super::history::causes;
 use super::linked::{SharedStore, wait_for_probe, wait_until_ready};
-use super::locations::wait_for_departure;
 use super::*;
 
 /// Writes an instance and waits until the standby has it.
@@ -54,35 +53,26 @@ fn a_standby_takes_over_without_the_store_and_fences_the_owner_when_it_returns()
 }
 
 #[test]
-fn a_new_owner_keeps_the_hub_if_the_old_one_yields_before_its_fence_is_written() {
-    let [first, second, third] = [(); 3].map(|()| SharedStore::new());
-    let [mut east, mut west] = ["east", "west"].map(|name| Server::start_with(&first.0.join(name), FREQUENT));
-    first.link(&east, &west);
-    run(&east, &format!("backup enable orders --to {}", second.url()));
-    let url = run(&east, "link status orders")["url"].clone();
-    west.poll_json(&words("link status orders"), |link| link["url"] == url && link["state"] == "ready");
-    run(&west, "link switchover orders --abort-after 2m");
-    wait_until_ready(&east, "standby");
-    replicate(&west, &east, "kept");
-    second.set("down");
-    west.stop();
-
-    run(&east, "link failover orders --without-store --yes");
-    run(&east, &format!("backup enable orders --to {} --allow-incomplete-backup", third.url()));
-    let moved_to = run(&east, "backup create orders")["url"].clone();
-    wait_for_departure(&east, &first.url(), moved_to.as_str().unwrap());
-    east.stop();
-    second.set("up");
-    west.restart();
-    west.poll_json(&words("backup status orders"), |it| {
-        it["hubs"][0]["freezes"].to_string().contains("superseded")
-    });
-
-    east.restart();
-    wait_for_fences(&east);
+fn a_hub_promoted_without_the_store_freezes_if_its_owner_has_left_the_copied_archive() {
+    let (scratch, bucket) = (Scratch::new(), Bucket::start());
+    let [east, west] = ["east", "west"].map(|name| start_on(&bucket, &scratch, name, &[]));
+    back_up(&east, 1, "s3://bucket");
+    run(&west, "link create orders --from s3://bucket");
     wait_until_ready(&west, "standby");
-    start(&east, "orders", "later");
-    assert_eq!(instances(&east, "orders"), ["kept", "later"]);
+    bucket.deny("west", &[""]);
+    run(&west, "link failover orders --without-store --yes");
+    start(&west, "orders", "west");
+
+    run(&east, "link delete orders --yes");
+    east.poll_json(&words("link status"), |list| list["links"] == json!([]));
+    run(&east, "hub restore orders --replace --no-preview --yes");
+    run(&east, "hub thaw orders --yes");
+    create(&east, "orders");
+    bucket.deny("west", &[]);
+    wait_for_probe(&west, "503");
+    refused(&west, "--hub orders instance start unhandled", "OL-6");
+    start(&east, "orders", "east");
+    create(&east, "orders");
 }
 
 #[test]
@@ -111,7 +101,7 @@ fn a_link_follows_its_backup_and_an_owner_that_left_by_force_yields_to_a_takeove
     east.restart();
     wait_for_fences(&east);
     wait_for_probe(&east, "503");
-    refused(&east, "hub thaw orders --yes", &format!("--from {}", url.as_str().expect("a URL")));
+    refused(&east, "hub thaw orders --yes", "OL-6016");
     wait_for_probe(&west, "200");
     start(&west, "orders", "taken");
     assert_eq!(instances(&west, "orders"), ["moved", "taken"]);
@@ -121,7 +111,7 @@ fn a_link_follows_its_backup_and_an_owner_that_left_by_force_yields_to_a_takeove
 fn a_pending_fence_travels_with_the_hub_until_it_is_written_or_dismissed() {
     let (old, new) = (SharedStore::new(), SharedStore::new());
     let [mut east, west, north, south] =
-        ["east", "west", "north", "south"].map(|it| Server::start(&old.0.join(it)));
+        ["east", "west", "north", "south"].map(|it| Server::start_with(&old.0.join(it), FREQUENT));
     old.link(&east, &west);
     east.stop();
     old.set("down");

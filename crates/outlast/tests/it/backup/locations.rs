@@ -4,7 +4,7 @@ use super::copies::copy;
 use super::*;
 
 /// Waits until the history in a location ends with a move to another.
-pub(super) fn wait_for_departure(server: &Server, from: &str, to: &str) {
+fn wait_for_departure(server: &Server, from: &str, to: &str) {
     server.poll_json(&words(&format!("backup list orders --from {from}")), |list| {
         list["history"].as_array().and_then(|it| it.last()).is_some_and(|it| it["moved_to"] == to)
     });
@@ -64,7 +64,7 @@ fn an_old_disk_that_has_missed_a_move_freezes_and_can_take_over_in_the_new_locat
     run(&server, "hub restore orders --replace --no-preview --yes");
     run(&server, "hub thaw orders --yes --force");
     assert_eq!(instances(&server, "orders"), ["first", "last", "later"]);
-    assert_frozen(&old);
+    assert_fenced(&old);
 }
 
 #[test]
@@ -99,26 +99,36 @@ fn a_restore_from_a_former_location_names_the_new_one_and_takes_over_there() {
     let third = Server::start_with(&scratch.join("third"), FREQUENT);
     run(&third, &format!("cluster restore --from {first} --yes"));
     run(&third, "hub thaw orders --yes --force");
-    assert_frozen(&new);
+    assert_fenced(&new);
 }
 
 #[test]
 fn a_forced_takeover_stops_a_source_that_has_moved_or_disabled_its_backup() {
-    for moves in [2, 0] {
+    for has_moved in [true, false] {
         let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
-        let first = file_url(&store);
-        run(&server, "backup disable orders --yes");
-        (0..moves)
-            .for_each(|number| move_backup(&server, &file_url(&scratch.join(&format!("store{number}")))));
-        server.poll_json(&words(&format!("backup list orders --from {first}")), |list| {
-            list["history"].to_string().contains(if moves > 0 { "store1" } else { "detached" })
-        });
+        let [first, second, third] =
+            [store, scratch.join("second"), scratch.join("third")].map(|it| file_url(&it));
+        if has_moved {
+            for (from, to) in [(&first, &second), (&second, &third)] {
+                move_backup(&server, to);
+                wait_for_departure(&server, from, to);
+            }
+        } else {
+            run(&server, "backup disable orders --yes");
+            server.poll_json(&words(&format!("backup list orders --from {first}")), |list| {
+                list["history"].to_string().contains("detached")
+            });
+        }
 
         let mut new = Server::start_with(&scratch.join("new"), FREQUENT);
         run(&new, &format!("cluster restore --from {first} --yes"));
-        refused(&new, "hub thaw orders --yes", "OL-6050");
+        let cause = if has_moved { "has moved to" } else { "has disabled its backup" };
+        assert!(refused(&new, "hub thaw orders --yes", "OL-6050").contains(cause));
         run(&new, "hub thaw orders --yes --force");
-        server.poll_json(&words("backup status orders"), |it| it.to_string().contains("superseded"));
+        // A source without a backup is silent, so the thaw need not have waited for it.
+        if !has_moved {
+            server.poll_json(&words("backup status orders"), |it| it.to_string().contains("superseded"));
+        }
         refused(&server, "--hub orders instance start unhandled", "OL-6");
         new.kill_and_restart();
         start(&new, "orders", "taken");
@@ -209,83 +219,58 @@ fn a_takeover_that_backs_up_to_a_former_location_stops_an_old_disk_there() {
     create(&new, "orders");
 }
 
-/// The hub returns to `s3://first`, and leaves it for `s3://second` again while it cannot reach that store.
-fn leave_unrecorded(bucket: &Bucket, scratch: &Scratch) -> Server {
-    let server = start_on(bucket, scratch, "east", &[]);
-    back_up(&server, 1, "s3://second");
-    assert_eq!(run(&server, "backup enable orders --to s3://first")["warnings"], json!([]));
-    create(&server, "orders");
-    bucket.deny("east", &["first"]);
-    let warnings = abandon_store(&server, "s3://second");
-    assert!(warnings.contains("s3://first has not recorded"), "{warnings}");
-    start(&server, "orders", "later");
-    create(&server, "orders");
-    server
+fn wait_for_pending_fence(server: &Server) {
+    server.poll_json(&words("link status"), |it| it["warnings"][0]["code"] == "OL-6038");
 }
 
 #[test]
-fn a_takeover_finds_later_uploads_although_its_store_has_missed_the_departure() {
-    let (scratch, bucket) = (Scratch::new(), Bucket::start());
-    let mut server = leave_unrecorded(&bucket, &scratch);
-    let new = start_on(&bucket, &scratch, "west", &[]);
-    let plan = run(&new, "cluster restore --from s3://first --dry-run");
-    assert!(plan.to_string().contains("pass --from s3://second"), "{plan}");
-    run(&new, "cluster restore --from s3://first --yes");
-    let remedy =
-        format!("hub restore orders --from s3://second --archive {} --replace", own_archive(&server));
-    refused(&new, "hub thaw orders --yes", &remedy);
-    start(&server, "orders", "last");
-    create(&server, "orders");
-    server.stop();
+fn a_hub_freezes_if_a_store_that_has_missed_its_move_returns_with_another_owner() {
+    for is_forgotten in [false, true] {
+        let (scratch, bucket) = (Scratch::new(), Bucket::start());
+        let [mut east, west] = ["east", "west"].map(|name| start_on(&bucket, &scratch, name, &[]));
+        back_up(&east, 1, "s3://first");
+        bucket.deny("east", &["first"]);
+        let warnings = abandon_store(&east, "s3://second");
+        assert!(warnings.contains("s3://first has not recorded"), "{warnings}");
+        wait_for_pending_fence(&east);
 
-    run(&new, &format!("{remedy} --yes"));
-    run(&new, "hub thaw orders --yes");
-    assert_eq!(instances(&new, "orders"), ["first", "last", "later"]);
-    assert_eq!(run(&new, "backup create orders")["url"], "s3://second");
-    wait_for_departure(&new, "s3://first", "s3://second");
-    server.restart();
-    assert_frozen(&server);
+        // Neither store names the other yet, so they hold two hubs.
+        run(&west, "cluster restore --from s3://first --yes");
+        run(&west, "hub thaw orders --yes");
+        start(&east, "orders", "east");
+        if is_forgotten {
+            run(&east, "link delete orders --forget-store s3://first --yes");
+            assert_eq!(run(&east, "link status")["warnings"], json!([]));
+            bucket.deny("east", &[]);
+            east.kill_and_restart();
+            create(&east, "orders");
+            start(&east, "orders", "unaffected");
+        } else {
+            bucket.deny("east", &[]);
+            assert_frozen(&east);
+        }
+        start(&west, "orders", "west");
+        create(&west, "orders");
+    }
 }
 
 #[test]
-fn a_takeover_in_another_location_stops_a_thaw_until_the_restore_is_repeated() {
+fn a_takeover_from_a_former_location_fences_the_current_one_once_it_can_reach_that() {
     let (scratch, bucket) = (Scratch::new(), Bucket::start());
-    leave_unrecorded(&bucket, &scratch).kill();
-    let [west, north] = ["west", "north"].map(|name| start_on(&bucket, &scratch, name, &[]));
-    run(&west, "cluster restore --from s3://first --yes");
-
-    bucket.deny("north", &["first"]);
-    run(&north, "cluster restore --from s3://second --yes");
-    let warnings = run(&north, "hub thaw orders --yes")["warnings"].to_string();
-    assert!(warnings.contains("later writes in s3://first"), "{warnings}");
-    refused(&west, "hub thaw orders --yes --force", "OL-6016");
-
-    run(&west, "hub restore orders --from s3://first --replace --no-preview --yes");
-    run(&west, "hub thaw orders --yes --force");
-    assert_frozen(&north);
-    start(&west, "orders", "taken");
-    create(&west, "orders");
-}
-
-#[test]
-fn a_hub_that_has_yielded_points_to_the_owner_once_its_store_accepts_that() {
-    let (scratch, bucket) = (Scratch::new(), Bucket::start());
-    let mut server = start_on(&bucket, &scratch, "east", &[]);
+    let server = start_on(&bucket, &scratch, "east", &[]);
     back_up(&server, 1, "s3://first");
     move_backup(&server, "s3://second");
-    server.stop();
     bucket.deny("west", &["second"]);
-    let new = start_on(&bucket, &scratch, "west", &[]);
+    let mut new = start_on(&bucket, &scratch, "west", &[]);
     run(&new, "cluster restore --from s3://first --yes");
     run(&new, "hub thaw orders --yes --force");
+    new.kill_and_restart();
+    wait_for_pending_fence(&new);
 
-    bucket.deny("east", &["put /second/histories"]);
-    server.restart();
-    server.poll_json(&words("backup status orders"), |it| it.to_string().contains("superseded"));
-    server.kill_and_restart();
-    assert!(!run(&server, "backup list orders").to_string().contains("detached"));
-    bucket.deny("east", &[]);
-    wait_for_departure(&server, "s3://second", "s3://first");
+    bucket.deny("west", &[]);
+    wait_for_departure(&new, "s3://second", "s3://first");
+    assert_frozen(&server);
+    start(&new, "orders", "taken");
 }
 
 /// Takes the hub over with these options of `hub restore`, and adds an instance.
@@ -297,52 +282,24 @@ fn take_over(server: &Server, options: &str, id: &str) {
 }
 
 #[test]
-fn a_hub_continues_its_history_in_a_location_that_another_owner_has_left() {
+fn takeovers_follow_a_register_back_and_forth_between_two_locations() {
     let BackedUp { server: east, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
     let [west, north] = ["west", "north"].map(|name| Server::start_with(&scratch.join(name), FREQUENT));
     take_over(&west, &format!("--from {first} --as orders"), "west1");
+    assert_fenced(&east);
     move_backup(&west, &second);
-    assert_frozen(&east);
     take_over(&east, "--replace", "east1");
-    assert_frozen(&west);
+    assert_fenced(&west);
     take_over(&west, "--replace", "west2");
-    assert_frozen(&east);
+    assert_fenced(&east);
 
-    // It has never been in the first location, so only the second shows that the history there is its own.
     take_over(&north, &format!("--from {second} --as orders"), "north1");
+    assert_fenced(&west);
     move_backup(&north, &first);
-    assert_frozen(&west);
     take_over(&east, "--replace", "east2");
-    assert_frozen(&north);
+    assert_fenced(&north);
     assert_eq!(instances(&east, "orders"), ["east1", "east2", "first", "north1", "west1", "west2"]);
-}
-
-#[test]
-fn a_takeover_of_an_older_history_stops_the_owner_of_a_second_one_in_that_location() {
-    let (scratch, bucket) = (Scratch::new(), Bucket::start());
-    let east = leave_unrecorded(&bucket, &scratch);
-    let list = run(&start_on(&bucket, &scratch, "reader", &[]), "backup list orders --from s3://first");
-    let stale = list["history"][0]["archive"].as_str().unwrap();
-    let west = start_on(&bucket, &scratch, "west", &[]);
-    run(&west, "backup enable --default --to s3://first");
-    run(&west, "hub restore orders --from s3://second --as orders --no-preview --yes");
-    run(&west, "hub thaw orders --yes --force");
-    create(&west, "orders");
-    east.kill();
-
-    let north = start_on(&bucket, &scratch, "north", &[]);
-    run(
-        &north,
-        &format!("hub restore orders --from s3://first --archive {stale} --as orders --no-preview --yes"),
-    );
-    refused(
-        &north,
-        "hub thaw orders --yes",
-        &format!("--from s3://first --archive {} --replace", own_archive(&west)),
-    );
-    run(&north, "hub thaw orders --yes --force");
-    assert_frozen(&west);
 }
 
 #[test]

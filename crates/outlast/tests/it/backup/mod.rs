@@ -100,6 +100,13 @@ fn wait_for_problem(server: &Server, code: &Value) {
     });
 }
 
+/// Checks that a previous owner refuses writes already, as it must once a takeover has returned.
+#[track_caller]
+fn assert_fenced(server: &Server) {
+    refused(server, "--hub orders instance start unhandled", "OL-6");
+    wait_for_problem(server, &json!("OL-6016"));
+}
+
 /// The objects in a folder of the first archive's partition 0, oldest first.
 fn objects(store: &Path, folder: &str) -> Vec<PathBuf> {
     let list = |directory: PathBuf| {

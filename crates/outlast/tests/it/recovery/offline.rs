@@ -9,18 +9,26 @@ use crate::backup::{Orders, file_url, instances, refused, run, run_remedy, start
 use crate::cluster::free;
 use crate::program::Program;
 use crate::scratch::Scratch;
-use crate::server::{NOT_PASSED, Server, outlast};
+use crate::server::{NOT_PASSED, Server, Settings, outlast};
 use crate::until::until_it_is;
+
+/// A takeover waits for 15 upload intervals of the previous owner.
+const SHORT_INTERVAL: Settings = &[("OUTLAST_BACKUP__INTERVAL", "500ms")];
 
 /// Nodes whose data directories have their names. Commands run beside those directories.
 struct Nodes {
     running: BTreeMap<&'static str, Server>,
+    settings: Settings,
     scratch: Scratch,
 }
 
 impl Nodes {
     fn found(first: &'static str, others: &[&'static str]) -> Self {
-        let mut nodes = Self { running: BTreeMap::new(), scratch: Scratch::new() };
+        Self::found_with(first, others, &[])
+    }
+
+    fn found_with(first: &'static str, others: &[&'static str], settings: Settings) -> Self {
+        let mut nodes = Self { running: BTreeMap::new(), settings, scratch: Scratch::new() };
         nodes.json(&format!("cluster init --data {first} --name {first} --address {}", free()));
         nodes.serve(first, "");
         others.iter().for_each(|name| nodes.join(first, name, ""));
@@ -30,6 +38,7 @@ impl Nodes {
     fn outlast(&self, line: &str) -> Program {
         let mut command = outlast();
         command.envs([("OUTLAST_GRPC__LISTEN", "127.0.0.1:0"), ("OUTLAST_HTTP__LISTEN", "127.0.0.1:0")]);
+        command.envs(self.settings.iter().copied());
         Program::start(command.args(line.split_whitespace()).current_dir(self.scratch.join(".")))
     }
 
@@ -264,7 +273,7 @@ fn a_lagging_survivor_is_offered_newer_backups_and_is_not_blocked_by_a_damaged_o
 
 /// Moves the backup while north is down, and then loses the other nodes. Returns the old and the new location.
 fn miss_a_move() -> (Nodes, [String; 2]) {
-    let mut nodes = Nodes::found("west", &["east", "north"]);
+    let mut nodes = Nodes::found_with("west", &["east", "north"], SHORT_INTERVAL);
     nodes.create_orders();
     let (west, urls) = (&nodes.running["west"], ["old", "new"].map(|it| file_url(&nodes.scratch.join(it))));
     run(west, &format!("backup enable orders --to {}", urls[0]));
@@ -299,7 +308,7 @@ fn recover_north(nodes: &mut Nodes) -> Value {
 #[test]
 fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() {
     let (mut nodes, [old, new]) = miss_a_move();
-    let other = Server::start_with(&nodes.scratch.join("other"), &[("OUTLAST_BACKUP__INTERVAL", "500ms")]);
+    let other = Server::start_with(&nodes.scratch.join("other"), SHORT_INTERVAL);
     run(&other, &format!("cluster restore --from {new} --yes"));
     run(&other, "hub thaw orders --yes");
     let missed = recover_north(&mut nodes)["missed"].take();
@@ -308,15 +317,10 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     run(north, "recovery decide orders keep --yes");
     north.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
     let next = run(north, "recovery decide orders keep --yes")["next"].to_string();
-    assert!(next.contains("still frozen: the history of task hub"), "{next}");
+    assert!(next.contains("still frozen: another cluster owns"), "{next}");
     let advice = refused(north, "hub thaw orders --yes --force --accept-single-copy", "OL-6016");
     assert!(advice.contains("outlast hub restore orders --replace"), "{advice}");
     refused(north, "--hub orders instance start unhandled", "OL-6");
-    // After the first move, the history is resumed and must end again. The new owner may end it between two steps too.
-    north.poll_json(&words("backup list orders"), |it| {
-        let records = it["history"].as_array().into_iter().flatten();
-        records.skip(2).filter(|it| it["cause"] != "abandoned").last().is_some_and(|it| it["moved_to"] == new)
-    });
     start(&other, "orders", "taken");
     run(&other, "backup create orders");
 
@@ -325,6 +329,7 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     assert_eq!(instances(north, "orders"), ["kept", "moved", "taken"]);
     let thaw = run(north, "hub thaw orders --yes --force --accept-single-copy");
     assert!(thaw["supersedes"].is_string(), "{thaw}");
+    refused(&other, "--hub orders instance start unhandled", "OL-6");
     other.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
     start(north, "orders", "back");
     run(north, "backup create orders");
@@ -358,7 +363,7 @@ fn a_survivor_whose_only_known_store_is_lost_says_so_and_restores_from_the_new_o
 }
 
 #[test]
-fn a_survivor_that_has_missed_a_move_replays_the_new_location_and_ends_its_history() {
+fn a_survivor_that_has_missed_a_move_takes_over_and_replays_the_new_location() {
     let (mut nodes, [old, new]) = miss_a_move();
     let missed = recover_north(&mut nodes)["missed"].take();
     assert!(
@@ -366,10 +371,13 @@ fn a_survivor_that_has_missed_a_move_replays_the_new_location_and_ends_its_histo
         "{missed}"
     );
     let north = &nodes.running["north"];
+    let receipt = run(north, "recovery decide orders keep --yes");
+    north.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
+    refused(north, "--hub orders instance start unhandled", "OL-6");
+    run(north, "hub thaw orders --yes --accept-single-copy");
     north.poll_json(&words(&format!("backup list orders --from {new}")), |it| {
         it["history"][1]["moved_to"] == old
     });
-    let receipt = run(north, "recovery decide orders keep --yes");
     assert_eq!(instances(north, "orders"), ["kept"]);
     let receipt = run(north, &format!("recovery show {}", receipt["id"]));
     let replay = receipt["missed"][1]["remedy"].as_str().unwrap().strip_prefix("outlast ").unwrap();
@@ -433,7 +441,7 @@ fn dead_nodes_find_their_expulsion_in_the_former_location_of_a_removed_hub() {
 
 #[test]
 fn a_survivor_that_knows_no_store_stops_the_dead_nodes_once_it_is_given_theirs() {
-    let mut nodes = Nodes::found("west", &["east", "north"]);
+    let mut nodes = Nodes::found_with("west", &["east", "north"], SHORT_INTERVAL);
     nodes.create_orders();
     nodes.kill(&["north"]);
     let (west, url) = (&nodes.running["west"], file_url(&nodes.scratch.join("store")));
