@@ -68,7 +68,7 @@ impl World {
         }
     }
 
-    /// A running rival refuses writes once it has read the store, even after a thaw. It is then killed, to save CPU.
+    /// A running rival refuses writes once it has read the store. It is then killed, to save CPU.
     fn check_one_writer(&mut self) {
         let is_prompted = self.pick(3) > 0;
         let Some(rival) = &mut self.rival else { return };
@@ -97,6 +97,7 @@ impl World {
                 });
             }
             client.read_store();
+            // Without the attestation, a thaw must not take the hub over.
             drop(client.send("POST hubs/orders/thaw", &Value::Null));
             self.assert_refuses(&client, &format!("the {kind:?}"));
             if kind == RivalKind::FormerOwner {

@@ -2,15 +2,17 @@
 
 use std::process::Command;
 
+use jiff::Timestamp;
 use serde_json::Value;
 
-use super::client::text;
-use super::history::{Branch, Ids};
+use super::client::{Reply, text};
+use super::history::{Branch, Ids, Write};
 use super::world::{Rival, RivalKind, World};
 use crate::program::Program;
 use crate::until::until_with_backoff;
 
 const CREATE: &str = "hubs/orders/backup/create";
+const FORKED: &str = "OL-6008";
 
 impl World {
     /// Kills the owner. Returns a copy of it, and the instances in that.
@@ -45,7 +47,7 @@ impl World {
         self.return_rival();
     }
 
-    /// Neither of two equal copies is stale, so either may win. The winner must keep exactly its own writes.
+    /// Neither of two equal copies is stale, so either may win, or both freeze. The one that continues keeps exactly its own writes.
     pub(super) fn race_copy(&mut self) {
         let (mut rival, state) = self.copy_disk();
         self.owner.start();
@@ -57,22 +59,46 @@ impl World {
         }
         self.end_fault();
         [0, 1, 0].into_iter().for_each(|side: usize| clients[side].read_store());
-        let (winner, task) = until_with_backoff(|| {
-            let backed_up = |side: usize| Some((side, clients[side].task(CREATE, &Value::Null).ok()?));
-            (0..2).find_map(backed_up).ok_or_else(|| "neither copy continues".to_owned())
+        let is_forked = |reply: &Reply| reply.as_ref().is_err_and(|it| it["code"] == FORKED);
+        let winner = until_with_backoff(|| {
+            let replies = clients.each_ref().map(|it| it.task(CREATE, &Value::Null));
+            match replies.iter().position(Result::is_ok) {
+                None if !replies.iter().all(is_forked) => Err(format!("neither copy continues: {replies:?}")),
+                winner => Ok(winner),
+            }
         });
-        if winner == 1 {
+        if winner == Some(1) {
             std::mem::swap(&mut self.owner, &mut rival.cluster);
             sides.swap(0, 1);
         }
-        self.note(format!("  {} wins", self.owner.name));
         let [won, lost] = sides;
-        if text(&task["result"]["point"]["archive"]) == self.history.live().archive {
+        if winner.is_some() {
+            self.note(format!("  {} wins", self.owner.name));
             self.history.live_mut().writes.extend(won.writes);
         } else {
-            self.history.branches.push(won);
+            self.thaw_fork(won, &lost);
         }
         self.history.forks.push(lost);
         (self.rival, self.history.may_lack_log) = (Some(rival), true);
+    }
+
+    /// Both copies are frozen, and the owner takes the hub over with its own data.
+    fn thaw_fork(&mut self, mut own: Branch, other: &Branch) {
+        self.note(format!("  both freeze; {} is thawed", self.owner.name));
+        // The shared archive may end with the writes of either copy.
+        let shared = self.history.live_mut();
+        for (id, write) in own.writes.iter().chain(&other.writes) {
+            shared.writes.insert(id.clone(), Write { acknowledged: None, ..*write });
+        }
+        shared.is_disturbed = true;
+        let client = self.owner.client();
+        let status = client.wait_for("hubs/orders/backup", &|it| {
+            it["hubs"][0]["archive"].as_str().is_some_and(|archive| self.history.find(archive).is_none())
+        });
+        let state = client.instances("orders");
+        own.assert_state("the frozen copy", &state, Timestamp::MAX, Timestamp::MAX);
+        own.archive.push_str(text(&status["hubs"][0]["archive"]));
+        self.history.forks.push(own);
+        self.thaw(state);
     }
 }

@@ -73,7 +73,7 @@ impl Branch {
 pub(super) struct History {
     /// Oldest first. The last one is live.
     pub(super) branches: Vec<Branch>,
-    /// The branches of disk copies that lost. Each may get an archive, and none was ever the only live branch.
+    /// The branches of disk copies and survivors that froze. Each may get an archive, and none was ever the only live branch.
     pub(super) forks: Vec<Branch>,
     /// The receipt of the failover that started the live branch.
     pub(super) failover: Option<u64>,

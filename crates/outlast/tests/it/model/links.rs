@@ -24,6 +24,16 @@ fn is_promoted(link: &Value) -> bool {
     link["role"] == "owner" && (link["state"] == "syncing" || link["state"] == "ready")
 }
 
+/// Whether a standby refuses to fail over because the hub has continued without its link.
+fn refuses_failover(standby: &Client) -> bool {
+    let plan = standby.send(&format!("GET {LINK}/failover"), &Value::Null);
+    plan.is_err_and(|it| it["code"] == "OL-6016" || it.to_string().contains("outside this link"))
+}
+
+pub(super) fn has_link(client: &Client) -> bool {
+    !items(&client.get("links")["links"]).is_empty()
+}
+
 fn last_receipt(link: &Value) -> &Value {
     items(&link["receipts"]).last().expect("a change of ownership has a receipt")
 }
@@ -57,17 +67,10 @@ impl World {
         let is_current = |it: &Value| {
             it["role"] == "standby" && it["state"] == "ready" && time(&it["complete_through"]) >= since
         };
-        // A cluster that was recovered with an earlier hub of that name is not part of the link.
-        let is_orphaned = || {
-            let plan = || standby.send(&format!("GET {LINK}/failover"), &Value::Null);
-            items(&self.owner.client().get("links")["links"]).is_empty()
-                && plan().is_err_and(|it| it.to_string().contains("outside this link"))
-        };
+        // A recovered cluster is not part of a link that it has missed.
+        let is_orphaned = || !has_link(&self.owner.client()) && refuses_failover(&standby);
         if !is_current(&standby.wait_for(LINK, &|it| is_current(it) || is_orphaned())) {
-            self.note("  the link is created again".to_owned());
-            call_once(&standby, &format!("DELETE {LINK}"), &Value::Null, 404).unwrap();
-            standby.wait_for("links", &|it| items(&it["links"]).is_empty());
-            self.join();
+            self.link_again();
             standby.wait_for(LINK, &is_current);
         }
     }
@@ -283,13 +286,29 @@ impl World {
         self.history.branches.iter_mut().for_each(|it| it.created.clear());
     }
 
+    fn delete_link(&self, side: &Client) {
+        self.must("link delete", &|_| match side.send(&format!("DELETE {LINK}"), &Value::Null) {
+            Err(problem) if problem["status"] == 404 => Ok(problem),
+            reply => reply,
+        });
+        side.wait_for("links", &|it| items(&it["links"]).is_empty());
+    }
+
     /// Deletes the link on the owner, as a recovery plan advises before a replacement. The standby keeps running.
     pub(super) fn end_link(&mut self) {
         self.end_fault();
-        self.must("link delete", &|it| call_once(it, &format!("DELETE {LINK}"), &Value::Null, 404));
-        for side in [self.owner.client(), self.standby().cluster.client()] {
-            side.wait_for("links", &|it| items(&it["links"]).is_empty());
-        }
+        self.delete_link(&self.owner.client());
+    }
+
+    /// Replaces a link that the owner has ended or missed. Its standby must not offer a failover.
+    pub(super) fn link_again(&mut self) {
+        let Some(Standby { cluster, .. }) = &self.standby else { return };
+        let standby = cluster.client();
+        standby.wait_for("links", &|it| items(&it["links"]).is_empty() || refuses_failover(&standby));
+        self.note("  the link is created again".to_owned());
+        self.delete_link(&standby);
+        self.back_up("");
+        self.join();
     }
 
     /// An old owner that has not returned becomes the rival.
@@ -298,10 +317,7 @@ impl World {
         let mut sides = vec![self.owner.client()];
         sides.extend(unreported.is_none().then(|| cluster.client()));
         let side = &sides[self.pick(sides.len())];
-        self.must("link delete", &|_| match side.send(&format!("DELETE {LINK}"), &Value::Null) {
-            Err(problem) if problem["status"] == 404 => Ok(problem),
-            reply => reply,
-        });
+        self.delete_link(side);
         for side in &sides {
             side.wait_for("links", &|it| items(&it["links"]).is_empty());
         }

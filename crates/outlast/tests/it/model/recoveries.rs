@@ -3,8 +3,9 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::client::{Client, items, text, time};
-use super::history::Ids;
+use super::client::{items, text, time};
+use super::history::{Branch, Ids};
+use super::links::has_link;
 use super::plan::{Operation, Step, Topology};
 use super::store::Fault;
 use super::world::{Rival, RivalKind, World};
@@ -78,13 +79,18 @@ impl World {
     pub(super) fn recover_cluster(&mut self) {
         let stale = self.owner.nodes.iter().position(|it| it.process.is_none());
         let mut index = stale.filter(|_| self.pick(4) > 0).unwrap_or_else(|| self.pick(3));
-        // A survivor that knows only a lost store cannot name what it has missed. Its receipt says that it is unknown.
-        if Some(index) == stale && self.store.names_lost(&self.stale_url) {
+        // A survivor cannot follow the moves through a lost store. Its receipt says that it is unknown what it has missed.
+        let mut left = self.former_urls.iter().skip_while(|it| **it != self.stale_url);
+        if Some(index) == stale && left.any(|it| self.store.names_lost(it)) {
             index = (index + 1) % 3;
         }
         if Some(index) != stale {
             self.settled_partitions();
         }
+        self.recover_from(index);
+    }
+
+    fn recover_from(&mut self, index: usize) {
         let before = self.owner.client().get(INSTANCES);
         self.owner.kill();
         let (survivor, mut cluster) = (self.owner.nodes.remove(index), self.new_cluster());
@@ -101,6 +107,7 @@ impl World {
         });
         self.owner.offline(&format!("cluster recover apply --data {name} --plan plan.json --yes")).unwrap();
         self.owner.start();
+        let had_link = has_link(&self.owner.client());
         let groups = Vec::from_iter(
             items(&plan["groups"]).iter().filter(|it| text(&it["group"]).starts_with("orders/")),
         );
@@ -117,36 +124,53 @@ impl World {
             self.decide(&before["instances"]);
         } else if lacks_source || is_outdated {
             self.history.may_lack_log = true;
-            let is_linked = missed.contains("outlast link delete orders");
-            if is_linked {
+            if missed.contains("outlast link delete orders") {
                 self.end_link();
             }
-            let (_, state) =
-                self.replace_from(&json!({"from": self.url(), "archive": self.history.live().archive}));
-            self.thaw(state);
-            if is_linked {
-                self.back_up("");
-                self.join();
-            }
+            self.restore_live_branch();
         }
         self.follow_missed_move();
+        if had_link && !has_link(&self.owner.client()) {
+            self.link_again();
+        }
     }
 
-    /// A survivor that has missed a move backs up to the old store. It ends the history in the new one, and the link.
-    fn follow_missed_move(&mut self) {
+    fn restore_live_branch(&mut self) {
+        let (_, state) =
+            self.replace_from(&json!({"from": self.url(), "archive": self.history.live().archive}));
+        self.thaw(state);
+    }
+
+    /// A survivor that has missed a record must freeze. It takes the hub over, after a restore if its lineage is too low.
+    fn take_over_as_survivor(&mut self, state: Ids) {
+        self.end_fault();
         let client = self.owner.client();
-        let url = client.get("hubs/orders/backup")["hubs"][0]["url"].take();
-        if url != self.url() && items(&client.get("links")["links"]).is_empty() {
+        let status = client.wait_for("hubs/orders/backup", &|it| {
+            items(&it["hubs"][0]["freezes"]).contains(&json!("superseded"))
+        });
+        self.assert_refuses(&client, "the survivor");
+        let abandoned = text(&status["hubs"][0]["archive"]);
+        if self.history.find(abandoned).is_none() {
+            self.history.forks.push(Branch { archive: abandoned.to_owned(), ..Branch::new(state.clone()) });
+        }
+        if has_link(&client) {
+            self.end_link();
+        }
+        if let Err(problem) = self.try_thaw(state) {
+            assert_eq!(text(&problem["code"]), "OL-6016", "{problem}");
+            self.restore_live_branch();
+        }
+    }
+
+    /// A survivor that has missed a move backs up to the old store, to which its takeover has pointed the register.
+    fn follow_missed_move(&mut self) {
+        let url = self.owner.client().get("hubs/orders/backup")["hubs"][0]["url"].take();
+        if url != self.url() {
             self.end_fault();
             let left = self.url();
             text(&url).trim_start_matches("s3://").clone_into(&mut self.bucket);
             self.wait_for_departure(&left);
             self.history.branches.iter_mut().for_each(|it| it.created.clear());
-            if let Some(standby) = &self.standby {
-                standby.cluster.client().wait_for("links", &|it| items(&it["links"]).is_empty());
-                self.back_up("");
-                self.join();
-            }
         }
     }
 
@@ -180,6 +204,9 @@ impl World {
         if decision == "restore" {
             let (_, state) = self.replace_from(&json!({}));
             self.thaw(state);
+        } else if receipt["archive"] != self.history.live().archive {
+            client.wait_for(&path, &|it| !is_running(it));
+            self.take_over_as_survivor(state);
         } else {
             self.history.branch(state);
         }
@@ -214,21 +241,34 @@ fn is_running(recovery: &Value) -> bool {
     recovery["stage"] != "done" && recovery["stage"] != "superseded"
 }
 
-/// Recovers the first owner from a node that was down during these operations. Returns it and the other cluster.
-fn recover_after(world: &mut World, operations: &[Operation]) -> (Client, Client) {
+/// Runs operations while one node of the owner is down. Returns the index of that node.
+fn miss(world: &mut World, operations: &[Operation]) -> usize {
     world.lose_node();
-    let (first, stale) =
-        (world.owner.name.clone(), world.owner.nodes.iter().position(|it| it.process.is_none()));
+    let stale = world.owner.nodes.iter().position(|it| it.process.is_none()).unwrap();
     for operation in operations.iter().copied() {
         world.run(Step { operation, fault: None, seed: 0 });
         world.check_standby();
     }
+    stale
+}
+
+#[test]
+fn a_survivor_that_has_missed_a_link_and_its_move_takes_over_and_is_linked_again() {
+    let mut world = World::start(0, Topology::Replicated);
+    let stale = miss(&mut world, &[Operation::Link, Operation::MoveBackup]);
+    world.history.live_mut().live.end = Timestamp::now();
+    world.recover_from(stale);
+    world.run(Step { operation: Operation::Write, fault: None, seed: 0 });
+    world.check_standby();
+}
+
+#[test]
+fn a_survivor_yields_to_a_failover_in_a_store_that_it_does_not_know() {
+    let mut world = World::start(0, Topology::Replicated);
+    let stale = miss(&mut world, &[Operation::Link, Operation::MoveBackup, Operation::FailOver]);
     let moved = format!("moved to {}", world.url());
-    let mut clusters = [&mut world.owner, &mut world.standby.as_mut().unwrap().cluster];
-    clusters.sort_by_key(|it| it.name != first);
-    let [old, other] = clusters;
-    old.kill();
-    let survivor = old.nodes.remove(stale.unwrap());
+    let old = &mut world.standby.as_mut().unwrap().cluster;
+    let survivor = old.nodes.remove(stale);
     let (data, dead) = (&survivor.name, format!("{},{}", old.nodes[0].name, old.nodes[1].name));
     let plan =
         format!("cluster recover plan --data {data} --dead {dead} --accept-single-copy --out plan.json");
@@ -237,29 +277,7 @@ fn recover_after(world: &mut World, operations: &[Operation]) -> (Client, Client
     old.offline(&format!("cluster recover apply --data {data} --plan plan.json --yes")).unwrap();
     old.nodes = vec![survivor];
     old.start();
-    (old.client(), other.client())
-}
-
-#[test]
-fn a_survivor_ends_a_link_whose_move_it_has_missed() {
-    let mut world = World::start(0, Topology::Replicated);
-    let (_, standby) = recover_after(&mut world, &[Operation::Link, Operation::MoveBackup]);
-    standby.wait_for("links", &|it| items(&it["links"]).is_empty());
-}
-
-#[test]
-fn a_survivor_ends_a_link_in_a_location_that_it_has_missed() {
-    let mut world = World::start(0, Topology::Replicated);
-    let (_, standby) = recover_after(&mut world, &[Operation::MoveUnlinked, Operation::Link]);
-    standby.wait_for("links", &|it| items(&it["links"]).is_empty());
-}
-
-#[test]
-fn a_survivor_yields_to_a_failover_in_a_store_that_it_does_not_know() {
-    let mut world = World::start(0, Topology::Replicated);
-    let (survivor, _) =
-        recover_after(&mut world, &[Operation::Link, Operation::MoveBackup, Operation::FailOver]);
-    survivor
+    old.client()
         .wait_for("hubs/orders/backup", &|it| it["hubs"][0]["freezes"].to_string().contains("superseded"));
     world.write();
 }

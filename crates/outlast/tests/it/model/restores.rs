@@ -8,6 +8,7 @@ use super::history::Ids;
 use super::nodes::Cluster;
 use super::store::Fault;
 use super::world::{Rival, RivalKind, World};
+use crate::until::until_with_backoff;
 
 const THAW: &str = "POST hubs/orders/thaw?accept_single_copy=true&attest_source_dead=true";
 const HUBS_LEFT_OUT: &str = "OL-6261";
@@ -58,16 +59,26 @@ impl World {
         self.listed.get(index).map_or_else(|| json!({}), |point| self.source_of(point))
     }
 
-    /// Thaws a restored hub, which starts a branch.
+    /// Thaws the hub, which starts a branch.
     pub(super) fn thaw(&mut self, state: Ids) {
-        self.must("hub thaw", &|client| match client.send(THAW, &Value::Null) {
+        self.try_thaw(state).unwrap_or_else(|problem| panic!("hub thaw failed: {problem}"));
+    }
+
+    /// Uses force if the previous owner may be running, and then waits until that must have read the register.
+    pub(super) fn try_thaw(&mut self, state: Ids) -> Reply {
+        let forced = format!("{THAW}&force=true");
+        let receipt = self.attempt("hub thaw", &|client| match client.send(THAW, &Value::Null) {
             Err(problem) if problem["code"] == SOURCE_MAY_RUN => {
-                client.send(&format!("{THAW}&force=true"), &Value::Null)
+                until_with_backoff(|| match client.send(&forced, &Value::Null) {
+                    Err(problem) if problem["code"] == SOURCE_MAY_RUN => Err(problem.to_string()),
+                    reply => Ok(reply),
+                })
             }
             reply => reply,
-        });
+        })?;
         self.history.branch(state);
         self.note(format!("  rolled back {:?}", self.history.rolled_back));
+        Ok(receipt)
     }
 
     pub(super) fn replace(&mut self) {
@@ -162,7 +173,11 @@ impl World {
             );
         }
         self.thaw(state);
-        self.write_to_rival();
+        let is_accepted = self.write_to_rival();
+        assert!(
+            !is_accepted || self.fault.is_some(),
+            "two writers: the source accepts a write after the thaw"
+        );
     }
 
     pub(super) fn fail_back(&mut self) {
