@@ -9,9 +9,17 @@ mod cli;
 mod data;
 mod deployment;
 #[cfg(target_os = "linux")]
+mod encrypted;
+#[cfg(target_os = "linux")]
+mod forks;
+#[cfg(target_os = "linux")]
 mod history;
 #[cfg(target_os = "linux")]
 mod moves;
+#[cfg(target_os = "linux")]
+mod pending_fence;
+#[cfg(target_os = "linux")]
+mod points;
 mod reference;
 mod workload;
 
