@@ -1,22 +1,27 @@
 //! A rolling upgrade between two real binaries while orders run. Their cluster versions are equal or one apart.
 //!
+//! The hub has a backup and a link throughout. Its standby is upgraded first.
+//!
 //! `cargo xtask upgrade` runs it. `OUTLAST_BIN` is the *older* binary, which creates the cluster and serves as the CLI;
 //! `OUTLAST_NEWER` is built from this tree.
 
+mod standby;
 pub(crate) mod work;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
+use crate::backup::{instances, run};
 use crate::cluster::Cluster;
 use crate::program::Program;
 use crate::scratch::Scratch;
 use crate::server::{Server, outlast as older};
 use crate::until::{until, until_it_is};
-use work::Work;
+use standby::Standby;
+use work::{ORDERS, Work};
 
 /// Partitions of the hub `default`.
 const PARTITIONS: usize = 4;
@@ -45,19 +50,23 @@ fn cluster_version_in(data: &Path) -> u32 {
     format.trim().split_once(", edition ").map_or(3, |(_, number)| number.parse().expect("a number"))
 }
 
+fn start_standalone(mut binary: Command, data: &Path) -> Server {
+    Server::ready(data, Program::start(binary.args(["serve", "--data"]).arg(data).envs(ANY_PORTS)))
+}
+
 /// The highest cluster version of a binary, which a standalone node adopts at startup.
-fn cluster_version_of(mut binary: Command) -> u32 {
+fn cluster_version_of(binary: Command) -> u32 {
     let scratch = Scratch::new();
     let data = scratch.join("data");
-    let program = Program::start(binary.args(["serve", "--data"]).arg(&data).envs(ANY_PORTS));
-    assert!(Server::ready(&data, program).stop().success());
+    assert!(start_standalone(binary, &data).stop().success());
     cluster_version_in(&data)
 }
 
-/// The cluster and its workload. Nodes are identified by index: 0 is `n1`.
+/// The cluster, its workload and its standby. Nodes are identified by index: 0 is `n1`.
 struct Upgrade {
     cluster: Cluster,
     work: Work,
+    standby: Standby,
 }
 
 impl Upgrade {
@@ -79,6 +88,27 @@ impl Upgrade {
         end(&mut self.cluster, node);
         self.cluster.nodes[node].start_as(binary, &[]);
         self.cluster.has_leaders();
+        self.back_up();
+    }
+
+    /// Waits until the backup and the standby have everything acknowledged so far. Returns that restore point.
+    fn back_up(&self) -> String {
+        let created = until(|| self.run_json(older(), "backup create default"));
+        let at = created["at"].as_str().expect("a restore point");
+        self.standby.wait_for(at);
+        at.to_owned()
+    }
+
+    /// Checks that the hub has kept its backup, and that `first` restores the first batch of orders.
+    fn check_backup(&self, first: &str) {
+        self.back_up();
+        let owner = self.cluster.nodes[0].server();
+        assert_eq!(run(owner, "backup status default")["hubs"][0]["freezes"], Value::Array(Vec::new()));
+        run(owner, "backup verify default");
+        run(owner, &format!("hub restore default --at {first} --as earlier --no-preview --yes"));
+        let restored = instances(owner, "earlier");
+        let numbers = restored.iter().filter_map(|id| id.strip_prefix("order-")?.parse::<usize>().ok());
+        assert_eq!(BTreeSet::from_iter(numbers), BTreeSet::from_iter(0..ORDERS), "{restored:?}");
     }
 
     /// Makes a node the leader of every partition, with new orders.
@@ -161,8 +191,13 @@ fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
         ("OUTLAST_STORAGE__CHECKPOINT_INTERVAL", "1s"),
     ]);
     let work = Work::at(&[0, 1, 2].map(|node| cluster.grpc(node)));
-    let mut upgrade = Upgrade { cluster, work };
+    let standby = Standby::link_to(cluster.nodes[0].server());
+    let mut upgrade = Upgrade { cluster, work, standby };
     upgrade.work.begin();
+    let first = upgrade.back_up();
+
+    upgrade.standby.upgrade();
+    upgrade.back_up();
 
     // One node is upgraded.
     upgrade.replace(0, Cluster::stop, newer());
@@ -185,7 +220,12 @@ fn orders_finish_once_during_an_upgrade_from_the_previous_cluster_version() {
     until_it_is(|| upgrade.editions(), |cluster_versions| *cluster_versions == [to; 3]);
     until_it_is(|| upgrade.work.keeps_a_trace(), |is_kept| *is_kept);
     upgrade.compare("all-new");
-    let Upgrade { mut cluster, work } = upgrade;
+    upgrade.check_backup(&first);
+
+    // The unpaid orders move to the standby and back.
+    let Upgrade { mut cluster, work, standby } = upgrade;
+    standby.switch_over_and_back(cluster.nodes[0].server());
+    cluster.has_leaders();
     work.finish();
     is_sound(&mut cluster);
 

@@ -18,7 +18,7 @@ const PAID: Event<u32> = Event::new("paid");
 const TILL: &str = "shop";
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 /// Orders started together.
-const ORDERS: usize = 12;
+pub(super) const ORDERS: usize = 12;
 /// Steps per order.
 const STEPS: u32 = 10;
 /// Large enough to be stored separately from the rows that reference it.
