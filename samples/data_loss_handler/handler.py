@@ -44,7 +44,7 @@ def on_data_loss(ctx: task.OrchestrationContext, receipt: dict[str, Any]) -> Gen
 
 def alert(_: task.ActivityContext, message: str) -> None:
     """Replace this with a call to your paging service."""
-    print("ALERT", message, flush=True)
+    print(f"ALERT {message}\n", end="", flush=True)  # One write, because activities run in threads.
 
 
 def compare_with_backup(_: task.ActivityContext, hub: str) -> str:
