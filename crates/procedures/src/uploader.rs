@@ -262,17 +262,13 @@ impl<'a, H: Host> Uploader<'a, H> {
         }
         let newest = unrecorded_segment(archive, self.partition.0, status).await?;
         let confirmed = self.current(self.host.read(self.partition).await?)?;
-        if confirmed.state.is_archiving() {
-            let forked = Error::Forked(format!("archive {}", archive.id));
-            if let Some(newest) = newest
-                && is_foreign(&newest, &confirmed, Some(&self.host.retained(self.segment_bytes).await?))
-            {
-                return Err(forked.into());
-            }
-            // A marker alone ends the archive, but does not show that this copy is the one to freeze.
-            if writer::is_forked(archive).await? {
-                return Err(OperationError::Coded(&codes::BACKUP_FORKED, forked.to_string()));
-            }
+        // Cluster versions 5 and 6 have noted a fork in the progress row and in the store.
+        let mut is_forked = confirmed.state.progress.is_forked;
+        if let Some(newest) = newest.filter(|_| !is_forked) {
+            is_forked = is_foreign(&newest, &confirmed, Some(&self.host.retained(self.segment_bytes).await?));
+        }
+        if is_forked || writer::is_forked(archive).await? {
+            return Err(Error::Forked(format!("archive {}", archive.id)).into());
         }
         Ok(confirmed)
     }
@@ -405,21 +401,20 @@ impl<'a, H: Host> Uploader<'a, H> {
     /// Stores an error where every node can read it: once per code, and again for each caller who waits at a barrier.
     async fn record_failure(&self, error: OperationError) -> Result<(), OperationError> {
         let status = self.status().await?;
-        if matches!(error, OperationError::Hub(_)) || !status.state.is_archiving() {
-            return Err(error);
-        }
-        let (progress, is_forked) = (&status.state.progress, error.code() == &codes::BACKUP_FORKED);
         if matches!(error, OperationError::Archive(Error::Forked(_)))
             && !archive::mutants::active("only-claims-fence")
         {
             self.host.propose(Operation::Freeze(fork_reason(&status.state.config.archive))).await?;
             return Ok(());
         }
+        if matches!(error, OperationError::Hub(_)) || !status.state.is_archiving() {
+            return Err(error);
+        }
+        let progress = &status.state.progress;
         if progress.error.starts_with(error.code().id) && progress.failed_barrier == status.state.barrier {
             return Ok(());
         }
         let failed_barrier = status.state.barrier;
-        self.record(ArchiveProgress { error: error.record(), is_forked, failed_barrier, ..progress.clone() })
-            .await
+        self.record(ArchiveProgress { error: error.record(), failed_barrier, ..progress.clone() }).await
     }
 }

@@ -38,8 +38,8 @@ super::codes! { BACKUP_CODES
     }
     Error BACKUP_FORKED "OL-6008" "two clusters wrote to one archive" {
         "The backup holds log entries that this cluster did not commit. It runs on an old disk, or a copy of its data directory was started elsewhere."
-        "The copy that notices freezes the hub, and uploads its data to a new archive. If the hub is not frozen, release 0.1.0 found the fork, and new writes are not backed up."
-        "Stop one copy. If the remaining one is frozen, run `outlast hub thaw HUB` there; `outlast backup status HUB` prints the alternatives. If it runs without a backup, use `outlast backup disable HUB --allow-incomplete-backup` and `outlast backup enable HUB --to URL`."
+        "The copy that notices freezes the hub, and uploads its data to a new archive."
+        "Stop one copy. If the remaining one is frozen, run `outlast hub thaw HUB` there; `outlast backup status HUB` prints the alternatives."
     }
     Error NO_RESTORE_POINT "OL-6009" "no restore point at that time" {
         "The time is outside the retained range or in a gap, or no backup of the hub was found."
