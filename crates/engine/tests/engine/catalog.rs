@@ -447,6 +447,8 @@ pub(crate) const TRANSCRIPTS: &[&str] = &[
     "recovery-diverged.txt",
     "rehearsal.txt",
     "forks.txt",
+    "register.txt",
+    "register-takeover.txt",
     "backups.txt",
     "former-locations.txt",
     "links.txt",

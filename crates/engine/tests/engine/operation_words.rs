@@ -168,11 +168,14 @@ fn drill(line: &Line<'_>) -> DrillStep {
 
 fn take_over(line: &Line<'_>) -> Command {
     let fence = |url: &str| engine::catalog::backup::PendingFence { url: url.into(), ..Default::default() };
+    let mut head = RegisterHead::writing(STORE, &line.value("head"));
+    (head.token.is_revoked, head.token.moved_to) = (line.value("revoked") == "yes", line.value("moved"));
+    head.token.end = line.optional("moved").map(|_: String| engine::catalog::backup::Cause::Detached.into());
     Command::TakeOver(TakeOver {
         hub: line.word(1).parse().unwrap(),
         archive: line.value("archive"),
         nonce: "nonce".into(),
-        heads: vec![RegisterHead::writing(STORE, &line.value("head"))],
+        heads: vec![head],
         is_restored: line.value("restored") == "yes",
         wait_ms: line.optional("wait").unwrap_or(0),
         fences: line.value("fences").split_terminator(',').map(fence).collect(),
