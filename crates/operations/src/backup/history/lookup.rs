@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use archive::history::{Histories, History, Record};
 use archive::objects::Descriptor;
 use archive::{Archive, Bucket, Error, RestoreRange, Timeline, show_time};
+use engine::catalog::backup::RegisterHead;
 use engine::time::Timestamp;
 use futures_util::future::{BoxFuture, try_join_all};
 use procedures::OperationError;
@@ -48,13 +49,33 @@ impl BackupService {
             }
             let current =
                 view.and_then(|it| catalog.history_of(it, &found.histories)).map(|it| it.id.clone());
+            let all = found.histories.all.clone();
             found.narrow(
                 &catalog.backups.cluster,
                 origin.map_or("", |it| it.archive.as_str()),
                 current.as_deref(),
             )?;
+            if all.len() > 1 && found.only.is_none() {
+                Box::pin(self.follow_return(&mut found, all)).await;
+            }
             Ok(found)
         })
+    }
+
+    /// A hub that has left a store and returned to it continues in another of its histories, which then comes last.
+    async fn follow_return(&self, found: &mut HubHistory, all: Vec<History>) {
+        let Some(left) = found.histories.all.last().filter(|it| !it.head().moved_to.is_empty()) else {
+            return;
+        };
+        let start = RegisterHead::writing(&found.url, &left.head().archive);
+        let owner = self.stores.find_owner(&left.hub, &start, "").await;
+        let owner = owner.filter(|it| it.unread.is_none() && it.head.url == found.url);
+        if let Some(next) =
+            owner.and_then(|it| all.into_iter().find(|next| next.founding(&it.record.archive).is_some()))
+        {
+            found.histories.all.retain(|it| it.id != next.id);
+            found.histories.all.push(next);
+        }
     }
 
     /// Chooses the location, and reads the histories of all hubs there that have the selector's name.
