@@ -98,7 +98,8 @@ impl BackupService {
             records.push(Record { archive: current.clone(), ..former.unwrap_or_default() });
         }
         let writer = |archive: &str| {
-            let is_own = archive == current || disabled.as_deref() == Some(archive);
+            let mut moved = std::iter::successors(Some(&current), |it| moves.arrivals.get(*it));
+            let is_own = moved.any(|it| it == archive) || disabled.as_deref() == Some(archive);
             hubs.iter().find(|it| it.backup.archive == archive).or(view.filter(|_| is_own))
         };
         complete_records(&mut records, &catalog, writer);
