@@ -286,7 +286,8 @@ impl Recovered {
         let knows_move =
             |it: &HubView| it.backup.is_enabled() || it.former_locations.contains(&head.moved_to);
         let has_moved = !head.moved_to.is_empty() && !self.local(name).is_some_and(knows_move);
-        Vec::from_iter((head.cluster == cluster && (has_moved || !head.cause().is_end())).then_some(head))
+        let is_live = head.cluster == cluster && (has_moved || !head.cause().is_end());
+        Vec::from_iter(is_live.then_some(head).filter(is_missed))
     }
 
     fn of_record(

@@ -108,15 +108,19 @@ impl Thaw {
                 attest_source_dead,
                 accept_single_copy: self.accept_single_copy,
             };
-            receipt = match client.send(api::thaw_hub(name, &query)).await {
+            let sent = match client.send(api::thaw_hub(name, &query)).await {
                 // The takeover is recorded, and the source needs time to read it.
                 Err(failed) if self.force && failed.is(&codes::SOURCE_MAY_RUN) => {
                     let plan = client.dry_if(true).send(self.plan()).await?.value;
                     self.wait_until_ready(&client, (plan, false), started, global).await?;
-                    client.send(api::thaw_hub(name, &query)).await?
+                    client.send(api::thaw_hub(name, &query)).await
                 }
-                sent => sent?,
+                sent => sent,
             };
+            receipt = sent.map_err(|failed| {
+                let may_be_recorded = failed.is(&codes::SOURCE_MAY_RUN);
+                if may_be_recorded { failed.not_happened("the hub is still frozen") } else { failed }
+            })?;
         }
         output::show(&receipt, THAWED, global)?;
         if let Some(why) = &receipt.blocker {

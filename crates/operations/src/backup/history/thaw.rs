@@ -20,7 +20,7 @@ use super::owner::Owner;
 use super::register::Standing;
 use super::watcher::CHECK_INTERVALS;
 use crate::backup::link::unfenced;
-use crate::backup::{BackupService, LOCATION_WAIT};
+use crate::backup::{BackupService, LOCATION_WAIT, without_advice};
 
 /// Upload intervals within which even an idle owner reads the register and writes a head.
 const SILENT_INTERVALS: u32 = CHECK_INTERVALS + 3;
@@ -228,11 +228,16 @@ impl BackupService {
         if !is_behind || record.cause() == Cause::Deleted {
             return Ok(());
         }
+        let remedy = if standing.row.awaits_takeover {
+            let (url, archive) = (shell_word(&owner.head.url), shell_word(&owner.stored));
+            format!("--from {url} --archive {archive} --replace`")
+        } else {
+            format!("--replace`. To keep the data here instead, add `--archive {}`", view.backup.archive)
+        };
         let why = format!(
             "task hub {name:?} has been restored or promoted elsewhere since this copy was made, in cluster {}; to take it \
-             back with that cluster's data, run `outlast hub restore {name} --replace`. To keep the data here instead, add \
-             `--archive {}`",
-            record.cluster, view.backup.archive
+             back with that cluster's data, run `outlast hub restore {name} {remedy}",
+            record.cluster
         );
         Err(OperationError::Coded(&codes::HUB_SUPERSEDED, why))
     }
@@ -303,6 +308,12 @@ impl BackupService {
         match started {
             Err(OperationError::Archive(why)) if force => {
                 tracing::warn!(code = codes::SOURCE_MAY_RUN.id, hub = name, %why, "a takeover may not be recorded yet");
+            }
+            // The takeover is committed, so the error must not say that nothing was changed.
+            Err(OperationError::Archive(why)) => {
+                let why = without_advice(&why.into());
+                let why = format!("{} has not recorded the takeover yet: {why}", view.backup.url);
+                return Ok(Some(Blocker::forceable(why, WAIT_FOR_STORE)));
             }
             started => started?,
         }

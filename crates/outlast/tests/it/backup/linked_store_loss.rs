@@ -120,7 +120,7 @@ fn a_pending_fence_travels_with_the_hub_until_it_is_written_or_dismissed() {
     refused(&west, &forget, "backup enable");
     run(&west, &format!("backup enable orders --to {} --allow-incomplete-backup", new.url()));
     create(&west, "orders");
-    assert_eq!(causes(&west), "promoted");
+    assert_eq!(causes(&west), "enabled");
     run(&north, &format!("link create orders --from {}", new.url()));
     wait_until_ready(&north, "standby");
     run(&north, "link switchover orders --abort-after 2m");

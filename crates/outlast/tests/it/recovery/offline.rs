@@ -355,7 +355,8 @@ fn a_survivor_whose_only_known_store_is_lost_says_so_and_restores_from_the_new_o
     assert!(receipt["missed"].to_string().contains(&unknown), "{receipt}");
 
     run(north, &format!("hub restore orders --from {new} --replace --no-preview --yes"));
-    run(north, "hub thaw orders --yes --accept-single-copy");
+    refused(north, "hub thaw orders --yes --accept-single-copy", &format!("{old} has not recorded"));
+    run(north, "hub thaw orders --yes --accept-single-copy --force");
     run(north, &format!("backup enable orders --to {new} --allow-incomplete-backup"));
     start(north, "orders", "later");
     run(north, "backup create orders");
@@ -376,7 +377,7 @@ fn a_survivor_that_has_missed_a_move_takes_over_and_replays_the_new_location() {
     refused(north, "--hub orders instance start unhandled", "OL-6");
     run(north, "hub thaw orders --yes --accept-single-copy");
     north.poll_json(&words(&format!("backup list orders --from {new}")), |it| {
-        it["history"][1]["moved_to"] == old
+        it["history"][2]["moved_to"] == old
     });
     assert_eq!(instances(north, "orders"), ["kept"]);
     let receipt = run(north, &format!("recovery show {}", receipt["id"]));
@@ -385,8 +386,7 @@ fn a_survivor_that_has_missed_a_move_takes_over_and_replays_the_new_location() {
     assert_eq!(instances(north, "orders"), ["kept", "moved"]);
 
     let other = Server::start(&nodes.scratch.join("other"));
-    run(&other, &format!("cluster restore --from {new} --yes"));
-    refused(&other, "hub thaw orders --yes", &format!("has moved to {old}"));
+    refused(&other, &format!("cluster restore --from {new} --yes"), &format!("pass --from {old}"));
     start(north, "orders", "unaffected");
 }
 

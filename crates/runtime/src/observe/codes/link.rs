@@ -68,7 +68,7 @@ super::codes! { LINK_CODES
     }
     Error SOURCE_MAY_RUN "OL-6050" "the source of a takeover may still be running" {
         "The cluster that owns the hub has uploaded since the restore, or the store cannot show that it has stopped."
-        "The hub stays frozen. The source is not affected, unless `--force` has recorded the takeover."
+        "The hub stays frozen. The source is not affected, unless a thaw has recorded the takeover."
         "To test a backup, restore with `--rehearsal`. To take over, stop the source and fetch its last writes with `outlast hub restore HUB --replace`, or give them up with `outlast hub thaw HUB --force`."
     }
     Error ARCHIVE_IN_USE "OL-6051" "archive cannot be deleted" {
