@@ -78,7 +78,7 @@ async fn apply(
         let plan = ApplyPlan { token: given.clone().into(), version, steps, request: None };
         let reply = Box::pin(app.node()?.apply_plan(plan)).await;
         for freeze in freezes {
-            freeze.end().await;
+            freeze.end(app.node()?).await;
         }
         if !matches!(reply, Ok(Reply::Refused(_))) {
             for location in &locations {

@@ -339,7 +339,9 @@ impl Hub {
                 Ok(Exit::Done)
             }
             Self::Undelete { name } => {
-                output::show(&client.send(api::undelete_hub(&name)).await?, COLUMNS, global)
+                let hub = client.waiting(super::backup::STORE_WAIT).send(api::undelete_hub(&name)).await?;
+                warn(&hub.value, global);
+                output::show(&hub, COLUMNS, global)
             }
             Self::Remove { name, confirm } => {
                 confirmed(&name, confirm.as_deref())?;

@@ -92,7 +92,13 @@ impl NodeApi {
     pub(crate) fn undelete_hub(&self, name: String, by: String) -> Answer<'_, api::Hub> {
         Box::pin(async move {
             self.node()?.undelete_hub(&name, &by).await?;
-            self.shown(&name).await.map_err(Problem::after_change)
+            let frozen = match self.backup() {
+                Ok(backup) => backup.resume(&name).await,
+                Err(_) => None,
+            };
+            let mut hub = self.shown(&name).await.map_err(Problem::after_change)?;
+            hub.warnings.extend(frozen.map(|(code, why)| warnings::warning(code, why)));
+            Ok(hub)
         })
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::catalog::HubView;
+use engine::catalog::backup::RegisterRow;
 use engine::id::PartitionId;
 use engine::partition::maintenance::{Barrier, FROZEN_DELETING, FROZEN_RESTORED, Operation};
 use futures_util::future::{BoxFuture, join_all};
@@ -191,15 +192,17 @@ impl Hub {
     }
 }
 
-/// Keeps a hub frozen from its last upload until its deletion has succeeded or failed.
+/// Keeps a hub frozen from its last upload until its deletion has failed, or its store has recorded an undeletion.
 #[derive(Debug, Default)]
 #[must_use]
 pub struct DeletionFreeze(Option<Arc<Hub>>);
 
 impl DeletionFreeze {
-    /// Thaws the hub, also a deleted one, so that it runs if it is undeleted. If that fails, `hub thaw` does it.
-    pub async fn end(mut self) {
-        if let Some(hub) = self.0.take() {
+    /// Thaws the hub, unless the deletion has given up its register: another cluster may then take over at once.
+    pub async fn end(mut self, node: &Node) {
+        let Some(hub) = self.0.take() else { return };
+        let has_given_up = |it: &RegisterRow| it.hub == hub.id().0 && it.head.is_some();
+        if node.catalog.backups().await.is_ok_and(|it| !it.registers.iter().any(has_given_up)) {
             thaw(hub).await;
         }
     }
@@ -257,12 +260,18 @@ impl Node {
     ) -> BoxFuture<'a, Result<(LastUpload, DeletionFreeze), HubError>> {
         Box::pin(async move {
             let first = self.upload_before_change(name, allow_incomplete).await?;
-            if first != LastUpload::Done {
+            if first == LastUpload::Unnecessary {
                 return Ok((first, DeletionFreeze::default()));
             }
             let (_, hub) = self.current_hub(name).await?;
             let freeze = DeletionFreeze(Some(Arc::clone(&hub)));
-            hub.maintain_all(&Operation::Freeze(FROZEN_DELETING.to_owned())).await?;
+            let operation = Operation::Freeze(FROZEN_DELETING.to_owned());
+            if first != LastUpload::Done {
+                // The hub may lack a quorum.
+                drop(timeout(STATUS_WAIT, hub.maintain_all(&operation)).await);
+                return Ok((first, freeze));
+            }
+            hub.maintain_all(&operation).await?;
             Ok((self.upload_before_change(name, allow_incomplete).await?, freeze))
         })
     }
@@ -277,7 +286,7 @@ impl Node {
         Box::pin(async move {
             let (upload, freeze) = self.upload_before_deletion(name, allow_incomplete).await?;
             let deleted = self.delete_hub(name, by).await;
-            freeze.end().await;
+            freeze.end(self).await;
             deleted.map(|()| upload)
         })
     }

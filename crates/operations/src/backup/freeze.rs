@@ -8,11 +8,12 @@ use engine::catalog::backup::RestoreJob;
 use engine::catalog::recovery::{RecoveryJob, RecoveryStage};
 use engine::catalog::{AdminOp, HubView};
 use engine::partition::maintenance::{
-    FROZEN_DELETING, FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_TAKING_OVER, Operation,
+    FROZEN_DELETING, FROZEN_MANUALLY, FROZEN_RESTORED, FROZEN_SUPERSEDED, FROZEN_TAKING_OVER, Operation,
 };
 use futures_util::future::BoxFuture;
 use node::catalog::access::audit_event;
 use procedures::OperationError;
+use runtime::observe::codes::{self, Code};
 
 use super::activation::{DescriptorUpload, Voters, count_under_replicated};
 use super::history::{Blocker, Takeover, fork_error, needs_takeover};
@@ -43,6 +44,26 @@ impl BackupService {
             let (_, hub) = self.node.current_hub(name).await?;
             self.node.catalog().record_audit_event(by, audit_event(AdminOp::FreezeHub, name, "")).await?;
             Ok(hub.maintain_all(&Operation::Freeze(FROZEN_MANUALLY.to_owned())).await?)
+        })
+    }
+
+    /// Records an undeletion in the hub's register, which thaws it. Returns a warning if the hub stays frozen.
+    pub fn resume<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<(&'static Code, String)>> {
+        Box::pin(async move {
+            drop(tokio::time::timeout(HISTORY_WAIT, self.stores.check_register(name)).await);
+            let (view, hub) = self.node.current_hub(name).await.ok()?;
+            let statuses = hub.maintenance_of_all().await.ok()?;
+            let has = |reason: &str| statuses.iter().flat_map(|it| &it.state.freezes).any(|it| it == reason);
+            if has(FROZEN_SUPERSEDED) {
+                let why = format!("the hub is frozen: {}", self.stores.locate_owner(&view).await);
+                return Some((&codes::HUB_SUPERSEDED, why));
+            }
+            let why = format!(
+                "the hub is frozen until {} records the undeletion. If no other cluster has restored it, \
+                 `outlast hub thaw {name}` runs it without that store",
+                view.backup.url
+            );
+            (has(FROZEN_DELETING) && !has(FROZEN_RESTORED)).then_some((&codes::LINK_UNFENCED, why))
         })
     }
 

@@ -368,7 +368,8 @@ impl State<'_> {
             return Ok(());
         };
         let record = Record { archive: head.token.archive.clone(), ..self.new_record(row, Cause::Resumed)? };
-        register.head = Some(self.append(row, &head, record, 0)?).filter(|_| register.awaits_takeover);
+        let resumed = self.append(row, &head, record, 0)?;
+        register.head = register.awaits_takeover.then_some(resumed);
         self.store_register_row(&register)
     }
 

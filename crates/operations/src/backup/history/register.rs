@@ -9,7 +9,7 @@ use engine::catalog::backup::{
     Backups, ChangeLink, LinkStep, PendingFence, PendingRecord, RegisterHead, RegisterRow, SupersededName,
 };
 use engine::catalog::{Command, HubView};
-use engine::partition::maintenance::{FROZEN_SUPERSEDED, Operation};
+use engine::partition::maintenance::{FROZEN_DELETING, FROZEN_SUPERSEDED, Operation};
 use futures_util::future::BoxFuture;
 use procedures::OperationError;
 
@@ -62,6 +62,12 @@ impl Standing {
             .iter()
             .filter(move |it| it.url == url)
             .filter_map(|it| Some((it.id, it.register.as_deref()?)))
+    }
+
+    /// Whether the hub has not been deleted since the record of this fence.
+    fn exists_since(&self, id: u64) -> bool {
+        let mut later = self.fences.iter().filter(|it| it.id > id).filter_map(|it| it.register.as_deref());
+        self.hub.is_some() && later.all(|it| it.record.cause() != Cause::Deleted)
     }
 
     /// Whether the hub has committed a takeover.
@@ -141,6 +147,9 @@ impl ObjectStores {
             let is_current = standing.hub.as_ref().is_some_and(|it| it.backup.url == url);
             if Box::pin(self.append((name, url), pending, is_current)).await? == Check::Lost {
                 Box::pin(self.abandon((name, url), id, pending)).await?;
+            } else if pending.record.cause() == Cause::Resumed && standing.exists_since(id) {
+                let (_, hub) = self.node.current_hub(name).await?;
+                hub.maintain_all(&Operation::Thaw(FROZEN_DELETING.to_owned())).await?;
             }
             self.settle_fence(name, id).await?;
         }

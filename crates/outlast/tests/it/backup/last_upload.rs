@@ -32,6 +32,37 @@ fn a_stopped_node_leaves_every_write_in_its_backup() {
 }
 
 #[test]
+fn an_undeleted_hub_runs_only_once_its_store_has_recorded_that() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(2, FREQUENT);
+    let undelete = || run(&server, "hub undelete orders")["warnings"][0]["code"].take();
+    let assert_frozen = || drop(refused(&server, "--hub orders instance start unhandled", "frozen"));
+    let delete = |options: &str| {
+        run(&server, &format!("hub delete orders --yes{options}"));
+    };
+    while_down(&store, || {
+        delete(" --allow-incomplete-backup");
+        assert_eq!(undelete(), "OL-6038");
+        assert_frozen();
+    });
+    server.poll_json(&words("backup status orders"), |it| it["hubs"][0]["freezes"] == json!([]));
+    start(&server, "orders", "resumed");
+
+    delete("");
+    let other = Server::start_with(&scratch.join("other"), FREQUENT);
+    run(&other, &format!("hub restore orders --from {} --as orders --no-preview --yes", file_url(&store)));
+    run(&other, "hub thaw orders --yes");
+    while_down(&store, || {
+        assert_eq!(undelete(), "OL-6038");
+        assert_frozen();
+    });
+    assert_fenced(&server);
+    delete(" --allow-incomplete-backup");
+    assert_eq!(undelete(), "OL-6016");
+    start(&other, "orders", "taken");
+    assert_eq!(instances(&other, "orders"), ["first", "resumed", "taken"]);
+}
+
+#[test]
 fn a_stop_fails_while_the_store_is_down() {
     let BackedUp { mut server, store, scratch: _scratch, .. } = BackedUp::start(2, SELDOM);
     while_down(&store, || {
