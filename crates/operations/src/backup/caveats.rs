@@ -14,13 +14,15 @@ pub(super) struct Caveats {
     skews: Vec<Skew>,
     /// When another archive replaced this one, if the points are later. The hub's history tells that.
     pub(super) replaced: Option<Timestamp>,
+    /// Where the backup has continued, if this is the latest point of a location that it has left.
+    pub(super) moved_to: Option<String>,
 }
 
 impl Caveats {
     /// Call it after reading the restore points.
     pub(super) async fn load(archive: &Archive) -> Result<Self, Error> {
         let (restarts, skews) = try_join(restarts::load(archive), skews::load(archive)).await?;
-        Ok(Self { restarts, skews, replaced: None })
+        Ok(Self { restarts, skews, ..Self::default() })
     }
 
     /// Those of the restore point at a time. The latest one may also hold later entries.
@@ -42,7 +44,8 @@ impl Caveats {
                 show_time(at)
             )
         });
-        self.restart_warning().into_iter().chain(self.clock_warnings()).chain(replaced).collect()
+        let moved = self.moved_to.as_deref().map(moved_warning);
+        self.restart_warning().into_iter().chain(self.clock_warnings()).chain(replaced).chain(moved).collect()
     }
 
     pub(super) fn clock_warnings(&self) -> Vec<String> {
@@ -65,6 +68,10 @@ impl Caveats {
              to {to}.{others}"
         ))
     }
+}
+
+pub(super) fn moved_warning(url: &str) -> String {
+    format!("The backup has left this location. For later writes, pass --from {}.", api::shell_word(url))
 }
 
 fn skew_warning(skew: Skew) -> String {

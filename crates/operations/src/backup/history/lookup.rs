@@ -244,7 +244,7 @@ impl HubHistory {
             }
             if let Some(opened) = archives.iter().find(|it| Some(&it.0.id) == live) {
                 match self.point_in(opened, at).await {
-                    Err(Error::NoRestorePoint(_)) if archives.len() > 1 => {}
+                    Err(Error::NoRestorePoint(_)) if archives.len() > 1 || self.moved_to(at).is_some() => {}
                     found => return found,
                 }
             }
@@ -287,6 +287,7 @@ impl HubHistory {
         let cut = Timeline::load(&archive).await?.cut(at).await?;
         let mut caveats = Caveats::load(&archive).await?.at(cut.at, at.is_none());
         caveats.replaced = self.replaced_at(&archive.id).filter(|it| Some(*it) < at);
+        caveats.moved_to = self.moved_to(None).filter(|_| at.is_none()).cloned();
         Ok(RestorePoint { url: self.url.clone(), archive, descriptor, cut, caveats })
     }
 

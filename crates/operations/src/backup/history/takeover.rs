@@ -1,6 +1,5 @@
 //! Decides whether a restore is a takeover, and from which owner.
 
-use api::shell_word;
 use archive::history::Cause;
 use engine::catalog::backup::{RegisterHead, TAKEOVER_SINCE, Takeover};
 use engine::catalog::{HubView, drills};
@@ -9,6 +8,7 @@ use procedures::OperationError;
 
 use super::owner::Owner;
 use super::register::Standing;
+use crate::backup::caveats::moved_warning;
 use crate::backup::restore::{LINEAGE_LEAP, RestorePlan};
 use crate::backup::{BackupService, status};
 
@@ -55,10 +55,9 @@ impl BackupService {
             {
                 backup.url.clone_from(&source);
             }
-            if owner.head.url != source {
-                let url = shell_word(&owner.head.url);
-                plan.warnings
-                    .push(format!("The backup has left this location. For later writes, pass --from {url}."));
+            let moved = moved_warning(&owner.head.url);
+            if owner.head.url != source && !plan.point.caveats.warnings().contains(&moved) {
+                plan.warnings.push(moved);
             }
             plan.warnings.push(format!(
                 "The thaw takes the hub over from cluster {}, which then freezes it. To test the backup, pass \

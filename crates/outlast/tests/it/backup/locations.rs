@@ -282,6 +282,25 @@ fn take_over(server: &Server, options: &str, id: &str) {
 }
 
 #[test]
+fn every_read_of_a_former_location_names_the_current_one() {
+    let BackedUp { server, store, scratch, .. } = BackedUp::start(1, FREQUENT);
+    let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
+    move_backup(&server, &second);
+    wait_for_departure(&server, &first, &second);
+    let (other, advice) = (Server::start(&scratch.join("other")), format!("pass --from {second}"));
+    for command in [
+        "backup verify orders",
+        "hub restore orders --as copy --dry-run",
+        "cluster restore --rehearsal --dry-run",
+    ] {
+        let output = other.outlast(&words(&format!("{command} --from {first}"))).succeeded();
+        assert!(output.contains(&advice), "{output}");
+    }
+    let later = create(&server, "orders");
+    refused(&other, &format!("backup verify orders --from {first} --at {later}"), &advice);
+}
+
+#[test]
 fn takeovers_follow_a_register_back_and_forth_between_two_locations() {
     let BackedUp { server: east, store, scratch, .. } = BackedUp::start(1, FREQUENT);
     let [first, second] = [store, scratch.join("second")].map(|it| file_url(&it));
