@@ -42,7 +42,7 @@ use self::keys::IdScheme;
 use self::log::HubLog;
 pub(crate) use self::requests::instance_or_entity;
 pub(super) use self::requests::{client_request, for_each_applied};
-use self::scan::{Scan, Tally};
+use self::scan::{Found, Scan, Tally};
 use self::scope::Scope;
 use self::submit::{Spool, submit_pending};
 use super::{BackupService, Selector, off_runtime, require_cluster_version};
@@ -95,6 +95,7 @@ impl BackupService {
                     .warnings
                     .extend(coverage.caveats.into_iter().flat_map(|it| it.at(at, false).clock_warnings()));
             }
+            receipt.warnings.extend(request.unmatched(&found));
             found.sort_by_key(|it| it.at);
             if !options.again {
                 Box::pin(self.mark_repeats(own, &target, &mut found, options)).await?;
@@ -316,6 +317,14 @@ impl BackupService {
 }
 
 impl Replay {
+    /// A warning for each `--instance` that selects nothing, which may be a typing error.
+    fn unmatched(&self, found: &[Found]) -> Vec<String> {
+        let is_found =
+            |id: &str| found.iter().any(|it| instance_or_entity(&it.listed.id) == instance_or_entity(id));
+        let unmatched = self.options.instances.iter().filter(|it| !is_found(it));
+        unmatched.map(|it| format!("the window has no selected request for {it:?}")).collect()
+    }
+
     fn is_default_window(&self) -> bool {
         self.selector.at.is_none() && self.selector.archive.is_none() && self.options.failover.is_none()
     }

@@ -498,6 +498,7 @@ fn a_replayed_termination_hits_only_the_instance_that_its_original_met() {
     }
     replace(&server, &first);
     start(&server, "orders", "restarted-by-client");
+    assert!(receipt(&server, "--instance mistyped")["warnings"].to_string().contains("mistyped"));
     let start = receipt(&server, "--instance replayed")["commands"][0]["position"].take();
     run(&server, &format!("backup replay orders --again --position {} --yes", start.as_str().unwrap()));
 
