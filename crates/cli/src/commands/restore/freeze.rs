@@ -158,6 +158,8 @@ impl Thaw {
             });
             tokio::time::sleep(POLL_EVERY).await;
             match client.dry_if(true).send(self.plan()).await {
+                // The source has uploaded again, so waiting does not help.
+                Ok(next) if is_blocked && next.value.blocker_ends_in_ms > plan.blocker_ends_in_ms => break,
                 Ok(next) => plan = next.value,
                 Err(failed) if failed.exit() == Exit::Unavailable => {}
                 Err(failed) => return Err(failed),
