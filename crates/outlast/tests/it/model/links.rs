@@ -61,6 +61,10 @@ impl World {
 
     /// A standby reaches the live branch or refuses to fail over, and never accepts a write.
     pub(super) fn check_standby(&mut self) {
+        // A survivor may have discovered its link only after the recovery.
+        if self.has_ended_link {
+            self.link_again();
+        }
         let Some(Standby { cluster, unreported: None }) = &self.standby else { return };
         let (standby, since) = (cluster.client(), self.history.live().live.start);
         self.assert_refuses(&standby, "the standby");
@@ -298,10 +302,12 @@ impl World {
     pub(super) fn end_link(&mut self) {
         self.end_fault();
         self.delete_link(&self.owner.client());
+        self.has_ended_link = true;
     }
 
     /// Replaces a link that the owner has ended or missed. Its standby must not offer a failover.
     pub(super) fn link_again(&mut self) {
+        self.has_ended_link = false;
         let Some(Standby { cluster, .. }) = &self.standby else { return };
         let standby = cluster.client();
         standby.wait_for("links", &|it| items(&it["links"]).is_empty() || refuses_failover(&standby));
@@ -332,6 +338,9 @@ impl World {
     pub(super) fn abandon_standby(&mut self) {
         let Some(Standby { cluster, .. }) = self.standby.take() else { return };
         self.rival.as_mut().unwrap().kind = RivalKind::LinkedOwner;
+        // A forced thaw proceeds without the store, and leaves a pending fence.
+        self.end_fault();
+        self.wait_for_fence();
         let plan = |_: &Client| cluster.client().send(&format!("GET {LINK}/failover"), &Value::Null);
         let refusal = self.attempt("link failover", &plan).expect_err("two writers: a failover is offered");
         assert_eq!(text(&refusal["code"]), "OL-6016", "{refusal}");

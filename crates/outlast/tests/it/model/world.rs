@@ -38,6 +38,8 @@ pub(super) struct World {
     pub(super) owner: Cluster,
     pub(super) rival: Option<Rival>,
     pub(super) standby: Option<Standby>,
+    /// Whether the owner has deleted the link during this step.
+    pub(super) has_ended_link: bool,
     /// Becomes the rival when it is started, with these instances.
     pub(super) disk_copy: Option<(Rival, Ids)>,
     pub(super) topology: Topology,
@@ -71,6 +73,7 @@ impl World {
             owner: Cluster::new("c0".to_owned(), size, &scratch.join(""), store.address),
             rival: None,
             standby: None,
+            has_ended_link: false,
             disk_copy: None,
             topology,
             store,

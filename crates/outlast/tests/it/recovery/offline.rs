@@ -317,7 +317,7 @@ fn a_survivor_that_has_missed_a_move_yields_to_a_takeover_in_the_new_location() 
     run(north, "recovery decide orders keep --yes");
     north.poll_json(&words("backup status orders"), |it| it["hubs"][0]["problem"]["code"] == "OL-6016");
     let next = run(north, "recovery decide orders keep --yes")["next"].to_string();
-    assert!(next.contains("still frozen: another cluster owns"), "{next}");
+    assert!(next.contains("still frozen: the history of task hub"), "{next}");
     let advice = refused(north, "hub thaw orders --yes --force --accept-single-copy", "OL-6016");
     assert!(advice.contains("outlast hub restore orders --replace"), "{advice}");
     refused(north, "--hub orders instance start unhandled", "OL-6");
@@ -386,7 +386,8 @@ fn a_survivor_that_has_missed_a_move_takes_over_and_replays_the_new_location() {
     assert_eq!(instances(north, "orders"), ["kept", "moved"]);
 
     let other = Server::start(&nodes.scratch.join("other"));
-    refused(&other, &format!("cluster restore --from {new} --yes"), &format!("pass --from {old}"));
+    let restore = format!("hub restore orders --from {new} --as orders --yes");
+    refused(&other, &restore, &format!("pass --from {old}"));
     start(north, "orders", "unaffected");
 }
 
