@@ -133,6 +133,7 @@ impl BackupService {
                 };
                 found = off_runtime(work).await;
             }
+            repeats::share_failures(&mut found);
             receipt.commands = found.into_iter().map(|it| it.listed).collect();
             Ok(with_verdict(receipt))
         })

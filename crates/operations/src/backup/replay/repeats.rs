@@ -1,5 +1,6 @@
 //! Finds in the receiving hub's own backup which of the selected commands it has applied before.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{ReplayOutcome, ReplayRequest};
@@ -164,6 +165,21 @@ impl BackupService {
     }
 }
 
+/// A later copy of a request is not sent, so the hub lacks it too if the first one has failed.
+pub(super) fn share_failures(found: &mut [Found]) {
+    let mut failed = BTreeMap::new();
+    for Found { keys, listed, .. } in found {
+        if let Some(why) = &listed.error {
+            let error = format!("it repeats position {}: {why}", listed.position);
+            failed.extend(keys.all().map(|key| (key, (listed.outcome, Some(error.clone())))));
+        } else if listed.outcome == ReplayOutcome::Present
+            && let Some(first) = keys.all().find_map(|key| failed.get(&key))
+        {
+            (listed.outcome, listed.error) = first.clone();
+        }
+    }
+}
+
 fn pending(found: &mut [Found]) -> Vec<&mut Found> {
     found.iter_mut().filter(|it| it.is_pending()).collect()
 }
@@ -185,6 +201,17 @@ fn refuse_uncertain(uncertain: &[Uncertain], kept: &[Span], found: &mut [Found])
 mod tests {
     use super::super::ancestry::Bound;
     use super::*;
+
+    #[test]
+    fn a_copy_of_a_refused_request_is_not_listed_as_present() {
+        let mut found = [1, 2, 3].map(|index| Found::start_at("a", (0, index)));
+        found[0].refuse("it may be a duplicate");
+        (found[1].listed.outcome, found[2].listed.outcome) = (ReplayOutcome::Present, ReplayOutcome::Present);
+        found[2].keys.sent = [1; 32];
+        share_failures(&mut found);
+        let outcomes = found.map(|it| it.listed.outcome);
+        assert_eq!(outcomes, [ReplayOutcome::Refused, ReplayOutcome::Refused, ReplayOutcome::Present]);
+    }
 
     #[test]
     fn only_a_descendant_of_a_recovery_refuses_its_uncertain_tail() {
